@@ -3,9 +3,12 @@
 10,000 instances at 30 s, all passing, over the real catalog without a log: scheduling,
 judging and renewing. What the HTTP of a probe adds is not in it. And the longest
 callback while a new leader takes over a full catalog, and while all of it is checked.
+And a full garbage collection under each of several leaders, beside the same heap with
+ordinary objects in place of the checks.
 """
 
 import asyncio
+import gc
 import time
 from dataclasses import replace
 from random import Random
@@ -13,7 +16,7 @@ from random import Random
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.consensus import LEADING
 from bench.fakes.context import replica_context
-from bench.runs.results import Outcome, cost, figure
+from bench.runs.results import Outcome, cost, figure, ratio
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
 from bench.scenarios.stall import Stopwatch
@@ -32,6 +35,8 @@ CHECKS = 10_000
 # Per cent of a core; with real probes 25 are allowed.
 SHARE = 5.0
 CALLBACK_MS = 20.0
+COLLECTION_SHARE, LEADERS = 0.5, 3
+ENTERED_WITHIN_S = 120.0
 # Of ``Size.seconds`` each.
 ROUNDS = 5
 PASSED = ProbeResult(passed=True, cause="200")
@@ -46,6 +51,7 @@ def run(stage: Stage) -> Outcome:
     share, probes_each_s, _ = asyncio.run(_check(count, size.seconds * ROUNDS, watch))
     with watch.watching():
         _, _, longest_ms = asyncio.run(_check(size.registrations, size.seconds, watch))
+    own_ms, ordinary_ms = asyncio.run(_collect(size.registrations))
     figures = [
         cost(f"{count:,} checks at 30 s, without probing", share, "% CPU", SHARE),
         figure("checks made", [probes_each_s], "/s"),
@@ -54,6 +60,14 @@ def run(stage: Stage) -> Outcome:
             longest_ms,
             "ms CPU",
             CALLBACK_MS,
+        ),
+        cost("longest full garbage collection", max(own_ms), "ms CPU"),
+        ratio(
+            "full garbage collection, against ordinary objects",
+            own_ms,
+            ordinary_ms,
+            floor=COLLECTION_SHARE,
+            better="lower",
         ),
     ]
     return Outcome("checks", WORKLOAD, figures=tuple(figures))
@@ -123,11 +137,8 @@ class Deaf:
         """Hear nothing."""
 
 
-async def _check(
-    count: int, seconds: float, watch: Stopwatch
-) -> tuple[float, float, float]:
-    """Return per cent of a core, checks a second, the longest callback in ms."""
-    machine, prober, observer = AgreedMachine(), _Prober(), Deaf()
+async def _monitor(count: int, prober: _Prober) -> HealthMonitor:
+    machine, observer = AgreedMachine(), Deaf()
     consensus = AtOnce(machine)
     for number in range(count):
         await consensus.propose(
@@ -138,8 +149,39 @@ async def _check(
     context = replica_context(
         machine, consensus, clock, observer, random=Random(1).random
     )
-    monitor = HealthMonitor(context, prober, CheckSettings())
     garbage.tune()
+    return HealthMonitor(context, prober, CheckSettings())
+
+
+def _collection_ms() -> float:
+    began_s = time.process_time()
+    gc.collect()
+    return (time.process_time() - began_s) * 1000
+
+
+async def _collect(count: int) -> tuple[list[float], list[float]]:
+    """Return the times of full collections, without and with ordinary objects."""
+    monitor, own_ms, ordinary_ms = await _monitor(count, _Prober()), [], []
+    for _ in range(LEADERS):
+        duty = asyncio.create_task(monitor.run())
+        async with asyncio.timeout(ENTERED_WITHIN_S):
+            while monitor.counters()["registry_health_checks_scheduled"] < count:
+                await asyncio.sleep(0.05)
+        own_ms.append(_collection_ms())
+        # A check has three objects.
+        ordinary = [[[[number]]] for number in range(count)]
+        ordinary_ms.append(_collection_ms())
+        del ordinary
+        duty.cancel()
+        await asyncio.wait([duty])
+    return own_ms, ordinary_ms
+
+
+async def _check(
+    count: int, seconds: float, watch: Stopwatch
+) -> tuple[float, float, float]:
+    """Return per cent of a core, checks a second, the longest callback in ms."""
+    monitor = await _monitor(count, prober := _Prober())
     await asyncio.sleep(0)  # so that the collection is not part of a figure
     watch.take_ms()
     began_s, began_cpu_s = time.monotonic(), time.process_time()

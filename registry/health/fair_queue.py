@@ -161,6 +161,10 @@ class FairQueue(Generic[K]):
             if not self._queues[user]:
                 del self._queues[user]
 
+    def clear(self) -> None:
+        """Remove all keys."""
+        self._queues, self._users = {}, {}
+
     def shed(self) -> None:
         """Remove the oldest key of the user that has the most."""
         longest = max(self._queues.values(), key=len)

@@ -206,6 +206,7 @@ class HealthMonitor(Listener):
         try:
             await self._leadership.run()
         finally:
+            self._leadership.close()
             self._leadership = None
 
 
@@ -309,6 +310,16 @@ class Leadership:
                     for key in keys:
                         self._reconcile(key)
 
+    def close(self) -> None:
+        """Free all checks now, after ``run`` has ended.
+
+        This object and its parts form cycles, also with the tracebacks of their tasks.
+        The garbage collector would free those late, or never if they are frozen.
+        """
+        self._checks.clear()
+        self.scheduler.clear()
+        vars(self).clear()
+
     async def _watch_room(self) -> None:
         """Count the probes, and keep the leases of instances whose checks must wait."""
         while True:
@@ -317,8 +328,11 @@ class Leadership:
             now_s = self._clock.now_s()
             waiting = self.scheduler.due_before(now_s - LOOK_EACH_S)
             waiting += self.opinions.asked_before(now_s - OPINIONS_S)
-            async for checked in self._lane.paced(waiting):
-                self._renewals.waits(checked)
+            try:
+                async for checked in self._lane.paced(waiting):
+                    self._renewals.waits(checked)
+            finally:
+                waiting.clear()  # A traceback would keep the checks: see ``close``.
 
     async def _enter_all(self) -> None:
         """Spread all instances over one interval, the oldest proof of life first.

@@ -6,8 +6,9 @@ result. The instance has the worst of them. The field ``check`` and a
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
+
+import msgspec
 
 from registry.health.fair_queue import counted_as
 from registry.health.leases.check_plan import Plan
@@ -36,9 +37,11 @@ class CheckStatus(NamedTuple):
     cause: str
 
 
-@dataclass(slots=True, eq=False)
-class RunningCheck:
-    """Belongs to an instance's newest registration; the next one gets new objects."""
+class RunningCheck(msgspec.Struct, gc=False, eq=False):
+    """Belongs to an instance's newest registration; the next one gets new objects.
+
+    The garbage collector does not see it, so it must never be part of a cycle.
+    """
 
     key: InstanceKey
     service_id: ServiceId

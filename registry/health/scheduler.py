@@ -158,6 +158,12 @@ class Scheduler(Generic[Key]):
         if probe is not None:
             probe.cancel()
 
+    def clear(self) -> None:
+        """Forget all checks that wait."""
+        self._buckets, self._ticks, self._tick_of = {}, [], {}
+        for lane in self._lanes:
+            lane.clear()
+
     @property
     def is_crowded(self) -> bool:
         """True if probes take more than half of the room, as when many targets hang."""

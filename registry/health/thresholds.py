@@ -103,52 +103,40 @@ class Step(msgspec.Struct, frozen=True, gc=False):
     is_first: bool = False
 
 
-class Judgement:
+class Judgement(msgspec.Struct, gc=False, eq=False):
     """What is known of one check under this leader.
 
     ``failures`` and ``passes`` count those in a row, so at least one of them is 0.
     """
 
-    __slots__ = (
-        "_ask_after",
-        "_asked_s",
-        "_backoff",
-        "_changes_s",
-        "_life_s",
-        "_passing_since_s",
-        "_plan",
-        "_seen_s",
-        "_warm_until_s",
-        "failures",
-        "is_expired",
-        "passes",
-        "starts_until_s",
-        "status",
-    )
+    _plan: Plan
+    status: Status
+    # When this leader took over from another. Then the check begins at the slow pace.
+    begun_s: float = math.inf
+    is_expired: bool = False
+    # Until then, failed probes leave a starting instance as it is.
+    starts_until_s: float = 0.0
+    failures: int = 0
+    passes: int = 0
+    _ask_after: int = 0
+    _asked_s: float = -math.inf
+    # When the last probe ended.
+    _seen_s: float | None = None
+    # The last proof of life: a passed probe, or the answer of the others. At first the
+    # one that the former leader put into the log.
+    _life_s: float = 0.0
+    _changes_s: tuple[float, ...] = ()
+    _passing_since_s: float | None = None
+    # Until then, a new registration is probed at the quick pace.
+    _warm_until_s: float = -math.inf
+    # Failed probes since it turned unhealthy: the exponent of the back-off.
+    _backoff: int = 0
 
-    def __init__(
-        self, plan: Plan, status: Status, *, begun_s: float = math.inf
-    ) -> None:
-        """Take over from another leader at ``begun_s``, at the slow pace."""
-        self._plan = plan
-        self.status = status
-        self.is_expired = False
-        # Until then, failed probes leave a starting instance as it is.
-        self.starts_until_s = 0.0
-        self.failures = 0
-        self.passes = 0
+    def __post_init__(self) -> None:
+        plan = self._plan
         self._ask_after = plan.failures
-        self._asked_s = -math.inf
-        # When the last probe ended.
-        self._seen_s: float | None = None
-        # The last proof of life: a passed probe, or the answer of the others. At first
-        # the one that the former leader put into the log, usually no older than this.
-        self._life_s = begun_s - max(plan.lease_s / 3, plan.interval_s)
-        self._changes_s: tuple[float, ...] = ()
-        self._passing_since_s: float | None = None
-        # Until then, a new registration is probed at the quick pace.
-        self._warm_until_s = -math.inf
-        # Failed probes since it turned unhealthy: the exponent of the back-off.
+        # The former leader's last proof is usually no older than this.
+        self._life_s = self.begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._backoff = math.ceil(math.log2(plan.interval_s / self.soon_s))
 
     @classmethod

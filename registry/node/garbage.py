@@ -6,6 +6,11 @@ later collections, and is cheap. It is called after the imports, once the catalo
 read, and whenever the catalog is clearly larger than ever before. Reference counting
 still frees frozen objects, but a frozen cycle stays for ever. So a catalog that shrinks
 and grows again is not frozen again.
+
+What comes and goes in large numbers must not rely on a freeze. It is a struct with
+``gc=False``, which the collector never visits: a registration, or a running check. We
+rejected freezing whenever many objects are new. On a busy replica that never ends, and
+each cycle of a long-lived connection would become a leak.
 """
 
 import asyncio

@@ -343,8 +343,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
-        "registry_health_check_lag_seconds": (GAUGE, "How late the last health check"
-            " began"),
+        "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
+            " check has waited"),
         "registry_health_checks_inconclusive": (GAUGE, "Checks that a problem on the"
             " leader keeps from running"),
         "registry_health_workers": (GAUGE, "Running worker processes"),

@@ -7,12 +7,16 @@ real replicas can be seen to find each of these.
 """
 
 import asyncio
+import gc
 import os
+import signal
 import sys
 import time
 import zlib
 from collections.abc import Awaitable, Callable
 from itertools import count
+
+import orjson
 
 from cluster.raft.divergence import Divergence
 from cluster.raft.leader_contact import LeaderContact
@@ -26,6 +30,7 @@ from registry.coordination.keys.barriers import SharedBarriers
 from registry.discovery.reads import Consistency, Discovery, Provenance
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry_queue import Countdown, ExpiryQueue
+from registry.health.monitor import Leadership
 from registry.http.access.cluster_tokens import ClusterTokens
 from registry.node.leader_duties import Duties
 from registry.protocols.consul.keys import session_terms
@@ -43,6 +48,7 @@ SKIP_EACH = 20
 # Of so many consistent reads a replica breaks at one.
 FAIL_EACH = 20
 LAG_S = 0.01
+LATE_S = 12.0
 
 _under_way: set[asyncio.Task[Applied]] = set()
 
@@ -193,6 +199,31 @@ def _keep_grants() -> None:
     setattr(ClusterTokens, "tokens_changed", lambda *_: None)  # noqa: B010
 
 
+def _enter_checks_late() -> None:
+    """A new leader gets to its checks only after ``LATE_S``, as if it lacked CPU."""
+    enter_all = Leadership._enter_all
+
+    async def late(self: Leadership) -> None:
+        await asyncio.sleep(LATE_S if self._catalog.instances.count else 0)
+        await enter_all(self)
+
+    setattr(Leadership, "_enter_all", late)  # noqa: B010
+
+
+def _report_collections() -> None:
+    """No defect: SIGURG forces a full garbage collection, and prints its figures."""
+
+    def collect(*_: object) -> None:
+        began_s = time.thread_time()
+        dead = gc.collect()
+        took_ms = (time.thread_time() - began_s) * 1000
+        figures = {"visited": len(gc.get_objects()), "dead": dead, "ms": took_ms}
+        figures["blocks"] = sys.getallocatedblocks()
+        os.write(1, orjson.dumps({"message": "Collected", **figures}) + b"\n")
+
+    signal.signal(signal.SIGURG, collect)
+
+
 DEFECTS: dict[str, Callable[[], None]] = {
     "acknowledge-before-commit": _acknowledge_before_commit,
     "serve-before-catch-up": _serve_before_catch_up,
@@ -208,6 +239,8 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "read-keys-without-barrier": _read_keys_without_barrier,
     "refuse-new-tokens": _refuse_new_tokens,
     "keep-grants": _keep_grants,
+    "enter-checks-late": _enter_checks_late,
+    "report-collections": _report_collections,
 }
 
 if __name__ == "__main__":

@@ -1,0 +1,33 @@
+"""Checks cost the garbage collector nothing, and end with their leadership."""
+
+import asyncio
+import gc
+import sys
+
+from registry.model import Check
+from tests.support.simulation.virtual import virtually
+from tests.unit.registry.health.world import World
+
+CHECKS = 300
+
+
+@virtually
+async def test_collector_visits_no_check_and_need_not_free_any():
+    world, check = World(), Check(path="/health")
+    for port in range(1, CHECKS + 1):
+        await world.register(port, check=check)
+    # The plan of each running check refers to this object.
+    stored = world.machine.catalog.lease("id-1").registration.check
+    users = sys.getrefcount(stored)
+    for _ in range(3):
+        gc.collect()
+        before = len(gc.get_objects())
+        async with world.leading():
+            await asyncio.sleep(1.0)
+            assert sys.getrefcount(stored) >= users + CHECKS
+            gc.collect()
+            assert len(gc.get_objects()) - before < CHECKS
+            gc.disable()  # As after a freeze, no cycle is collected.
+        left = sys.getrefcount(stored)
+        gc.enable()
+        assert left - users < 10  # A traceback may hold the last check of a loop.
