@@ -41,7 +41,13 @@ from registry.health.leases.check_plan import OPINIONS_S, CheckSettings, Plan, p
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.lenient_checks import LenientChecks
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
-from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
+from registry.health.scheduler import (
+    BASE_AT_ONCE,
+    HURRIED_TURN_WORK,
+    HURRY_AFTER_S,
+    MAX_AT_ONCE,
+    Scheduler,
+)
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Judgement, ProbeAction, Step
 from registry.limits.budgets.fair_share import WARNING_SHARE
@@ -87,6 +93,8 @@ LOOK_EACH_S = 1.0
 LASTING_LOOKS = 15
 # If a log entry changes more instances, they are looked at only later, in paced steps.
 MAX_SIFTED = 1_000
+# The instances whose checks a former leader frees in one turn of the loop.
+MAX_FREED = 2_000
 
 log = structlog.get_logger()
 
@@ -311,13 +319,13 @@ class Leadership:
                         self._reconcile(key)
 
     def close(self) -> None:
-        """Free all checks now, after ``run`` has ended.
+        """Free all checks, after ``run`` has ended.
 
         This object and its parts form cycles, also with the tracebacks of their tasks.
         The garbage collector would free those late, or never if they are frozen.
         """
-        self._checks.clear()
         self.scheduler.clear()
+        _empty_in_steps(self._checks)
         vars(self).clear()
 
     async def _watch_room(self) -> None:
@@ -340,8 +348,8 @@ class Leadership:
         In a random order, some could miss their check under one leader after the other
         until their leases end, if each leads for less than an interval.
 
-        Each step takes a whole slice. On a leader that lacks CPU, single steps would
-        fall far behind the checks that already run.
+        While checks are late, each turn enters as many as the scheduler may begin.
+        Otherwise the entered ones would run again and again before the rest ran once.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
         async for keys in self._lane.slices(self._catalog.instance_keys()):
@@ -351,12 +359,14 @@ class Leadership:
         heapify(waiting)  # Sorting all of it would block the loop.
         count, begun_s = len(waiting), self._clock.now_s()
         interval_s = self._monitor.settings.interval_s
-        async for ranks in self._lane.slices(range(count)):
-            for rank in ranks:
+        for first in range(0, count, HURRIED_TURN_WORK):
+            for rank in range(first, min(count, first + HURRIED_TURN_WORK)):
                 share = (rank + self._context.random()) / count
                 self._enter_known(heappop(waiting)[-1], share, begun_s)
             # The intervals of the others are not known yet, so the default counts.
             self._unentered_s = begun_s + interval_s * (1 - len(waiting) / count)
+            is_late = self.lag_s > HURRY_AFTER_S
+            await (asyncio.sleep(0) if is_late else self._lane.pause())
 
     def _enter_known(self, key: InstanceKey, share: float, begun_s: float) -> None:
         """Enter an instance that was registered before this leadership."""
@@ -662,3 +672,10 @@ class Leadership:
     def _enter(self, checked: RunningCheck, delay_s: float) -> None:
         due_s = self._clock.now_s() + max(0.0, delay_s)
         self.scheduler.enter(checked, due_s, is_ailing=checked.judgement.is_ailing)
+
+
+def _empty_in_steps(checks: dict[InstanceKey, tuple[RunningCheck, ...]]) -> None:
+    for _ in range(min(len(checks), MAX_FREED)):
+        checks.popitem()
+    if checks:
+        asyncio.get_running_loop().call_soon(_empty_in_steps, checks)

@@ -8,6 +8,7 @@ import pytest
 
 from bench.fakes.instances import fake_instances, host
 from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_for, wait_until
 from bench.load.sockets import ask_all
 from bench.load.stream import request
@@ -21,7 +22,8 @@ def _fill(cluster, name, numbers, port, **more):
     post = partial(
         request, "POST", "/register", headers=b"Authorization: Bearer ops\r\n"
     )
-    ask_all(cluster.leader().url, [post(orjson.dumps(body)) for body in bodies])
+    url = cluster.leader().url.replace("localhost", LOOPBACK)
+    ask_all(url, [post(orjson.dumps(body)) for body in bodies])
 
 
 def _metric(replica, name):

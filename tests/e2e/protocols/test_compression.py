@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
 from bench.load.sockets import ask_all
 from bench.load.stream import request
@@ -26,7 +27,8 @@ def test_watchers_get_a_compressed_list_of_what_they_may_see(tmp_path, monkeypat
             bodies = [{"name": name, "host": "10.0.0.1", "port": p} for p in ports]
             post = partial(request, "POST", "/register")
             token = b"Authorization: Bearer apps\r\n"
-            ask_all(replica.url, [post(orjson.dumps(b), headers=token) for b in bodies])
+            url = replica.url.replace("localhost", LOOPBACK)
+            ask_all(url, [post(orjson.dumps(b), headers=token) for b in bodies])
 
         def read(path, token="web", coding="gzip", method="GET"):
             headers = {"X-Consul-Token": token, "Accept-Encoding": coding}

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import sys
 
+from registry.health import monitor
 from registry.model import Check
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import World
@@ -12,7 +13,8 @@ CHECKS = 300
 
 
 @virtually
-async def test_collector_visits_no_check_and_need_not_free_any():
+async def test_collector_visits_no_check_and_need_not_free_any(monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_FREED", 100)
     world, check = World(), Check(path="/health")
     for port in range(1, CHECKS + 1):
         await world.register(port, check=check)
@@ -28,6 +30,7 @@ async def test_collector_visits_no_check_and_need_not_free_any():
             gc.collect()
             assert len(gc.get_objects()) - before < CHECKS
             gc.disable()  # As after a freeze, no cycle is collected.
+        await asyncio.sleep(0.1)
         left = sys.getrefcount(stored)
         gc.enable()
         assert left - users < 10  # A traceback may hold the last check of a loop.

@@ -23,12 +23,12 @@ def _world(**how):
 
 
 def _starve(world):
-    """Let the monitor's long loops take one step a minute."""
+    """Let the monitor's long loops take one step in two minutes."""
     lane = world.context.pacer.lane("health monitor")
 
     async def paced(items):
         for item in items:
-            await asyncio.sleep(60.0)
+            await asyncio.sleep(120.0)
             yield item
 
     lane.paced = paced
