@@ -22,6 +22,7 @@ from bench.scenarios.stage import Stage
 from bench.scenarios.stall import Stopwatch
 from registry.health.leases.check_plan import CheckSettings
 from registry.health.monitor import HealthMonitor
+from registry.limits.budgets.pacer import Pacer
 from registry.node import garbage
 from registry.node.event_loop import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget
@@ -147,7 +148,7 @@ async def _monitor(count: int, prober: _Prober) -> HealthMonitor:
         )
     clock = LoopClock(asyncio.get_running_loop())
     context = replica_context(
-        machine, consensus, clock, observer, random=Random(1).random
+        machine, consensus, clock, observer, random=Random(1).random, pacer=Pacer()
     )
     garbage.tune()
     return HealthMonitor(context, prober, CheckSettings())

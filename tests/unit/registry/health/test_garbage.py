@@ -20,6 +20,7 @@ async def test_collector_visits_no_check_and_need_not_free_any(monkeypatch):
         await world.register(port, check=check)
     # The plan of each running check refers to this object.
     stored = world.machine.catalog.lease("id-1").registration.check
+    gc.collect()  # Registrations of earlier tests may share it.
     users = sys.getrefcount(stored)
     for _ in range(3):
         gc.collect()
