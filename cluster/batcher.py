@@ -2,7 +2,8 @@
 
 One batch is in flight at a time. It has a number, and it is proposed again, whole,
 until its outcome is known or no caller waits for it any more. The ledger applies each
-number only once, so an election costs the callers time, not an error.
+number only once, so an election costs the callers time, not an error. An attempt
+that was only slow still counts: the first one to be applied answers the callers.
 
 An entry costs every replica the same, whatever it contains. So after a large batch the
 next one waits a moment for the clients that were just answered. Otherwise two halves of
@@ -50,6 +51,8 @@ PAUSE_SHARE = 0.25
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
+# The most attempts of one batch whose answers are awaited.
+MAX_UNANSWERED = 8
 
 
 class AttemptOutcome(Enum):
@@ -273,7 +276,9 @@ class Batcher:
         self._loop = asyncio.get_running_loop()
         self._waiting = CommandQueue(limits)
         self._flight: BatchInFlight | None = None
-        self._forget: Callable[[], None] = _nothing
+        # For each attempt of the batch in flight that may still be answered, the
+        # function that ends the wait for it.
+        self._unanswered: dict[int, Callable[[], None]] = {}
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
         self._sweeper: asyncio.TimerHandle | None = None
@@ -389,18 +394,23 @@ class Batcher:
         if flight is None:
             return
         self._cancel_timer()
-        self._forget()
+        if len(self._unanswered) >= MAX_UNANSWERED:
+            self._unanswered.pop(min(self._unanswered))()
         flight.attempt += 1
         flight.open = True
         self.attempts += 1
         attempt = flight.attempt
 
         def answer(outcome: AttemptOutcome, result: BatchResult | None) -> None:
-            if self._flight is flight and flight.attempt == attempt:
+            if self._flight is not flight:
+                return
+            self._unanswered.pop(attempt, None)
+            is_done = outcome is AttemptOutcome.DONE and result is not None
+            if is_done or flight.attempt == attempt:
                 self._on_answer(flight, outcome, result)
 
         self._timer = self._loop.call_later(self._attempt_s, self._timed_out)
-        self._forget = self._submit(flight.payload, answer)
+        self._unanswered[attempt] = self._submit(flight.payload, answer)
 
     def _timed_out(self) -> None:
         if self._flight is not None:
@@ -462,8 +472,8 @@ class Batcher:
 
     def _land(self) -> None:
         self._cancel_timer()
-        self._forget()
-        self._forget = _nothing
+        while self._unanswered:
+            self._unanswered.popitem()[1]()
         flight, self._flight = self._flight, None
         size = self._waiting.size_bytes + (0 if flight is None else len(flight.payload))
         if size >= LARGE_BATCH_BYTES:
@@ -534,7 +544,3 @@ class Batcher:
     def abandon(self, error: Refused) -> None:
         """Fail all callers that still wait, since this replica can propose no more."""
         self._expire(float("inf"), waiting=error, in_flight=error)
-
-
-def _nothing() -> None:
-    """Stand in for the cancel function while no attempt is in flight."""

@@ -1,7 +1,7 @@
 """The settings of one replica."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -9,7 +9,7 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Raft's timeouts. They suit one data centre; double them on noisy networks.
+    """Raft's timeouts. They suit one data centre; see ``multiplied`` for slower places.
 
     Invariant: ``election_min_s`` > 3 * ``append_period_s``, as PySyncObj demands.
     """
@@ -19,6 +19,8 @@ class Timing:
     election_max_s: float = 0.6
     # A leader without answers from a majority for this long steps down.
     leader_fallback_s: float = 0.5
+    # After this long without such answers, a leader no longer says that it is current.
+    doubt_s: float = 0.5
     tick_s: float = 0.01
     keep_alive_s: float = 1.0
     # A proposal that gets no answer for this long is repeated with the same batch
@@ -27,28 +29,27 @@ class Timing:
     # Interval at which the peers' high-water marks (how far their logs reach) are saved
     # to disk, if they have changed.
     marks_written_s: float = 10.0
+    # How long a candidate counts votes after its request has left. A replica that lost
+    # its disk has forgotten its votes, and waits this long before it joins. That is
+    # safe only if no replica counts longer than any other waits. So this time is part
+    # of the protocol: it is the same in all releases, and nothing may change it.
+    vote_counts_s: float = 1.8
+    # The largest lag at which a follower still counts as up to date ("near").
+    near_s: float = 2.0
 
-    @property
-    def vote_counts_s(self) -> float:
-        """How long after its vote request a candidate still counts the votes.
+    def multiplied(self, factor: float) -> "Timing":
+        """Return these times with ``factor`` times the patience for peers.
 
-        A replica that lost its disk has forgotten its votes. It waits this long before
-        it joins, so that those forgotten votes can no longer elect a leader.
-
-        The time is enough for a disk sync on the candidate and on the voter, plus the
-        network round trip. A replica whose disk is slower is not allowed to lead
-        anyway.
+        Heartbeats keep their pace, and what is promised to clients and peers stays. So
+        the replicas of a cluster may have different factors.
         """
-        return 3 * self.election_max_s
-
-    @property
-    def near_s(self) -> float:
-        """The largest lag at which a follower still counts as up to date ("near").
-
-        This is longer than ``attempt_s``, the timeout of one proposal. So a follower
-        that is fast enough to complete a write always counts as up to date.
-        """
-        return 2 * self.attempt_s
+        return replace(
+            self,
+            election_min_s=self.election_min_s * factor,
+            election_max_s=self.election_max_s * factor,
+            leader_fallback_s=self.leader_fallback_s * factor,
+            attempt_s=self.attempt_s * factor,
+        )
 
     @property
     def lagging_s(self) -> float:

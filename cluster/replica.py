@@ -52,8 +52,10 @@ from cluster.waiters import IndexWaiters
 HAND_OVER_S = 2.0
 DRAIN_S = 4.0
 # Timeout for closing links and workers. Together with HAND_OVER_S and DRAIN_S, a stop
-# takes at most 9 s.
+# takes at most 9 s on a sound disk.
 CLOSE_S = 3.0
+# A slow disk also gets the time for this many syncs, which finish its files.
+CLOSE_SYNCS = 8
 # A removed replica waits this long for the outcome of its last batch.
 LAST_ANSWER_S = 0.3
 # `Replica.save` yields pieces of at least this size, except for the last piece.
@@ -490,11 +492,12 @@ class Replica:
         if node is not None:
             node.close()
         closing = asyncio.create_task(self._close(node))
+        syncs_s = 0.0 if node is None else CLOSE_SYNCS * node.writer.usual_s
         # Split the timeout into two waits. If the process was suspended (SIGSTOP), the
         # first wait may time out before the event loop has seen that the disk work is
         # finished. The second wait then picks up that result.
         for _ in range(2):
-            await asyncio.wait({closing}, timeout=CLOSE_S / 2)
+            await asyncio.wait({closing}, timeout=(CLOSE_S + syncs_s) / 2)
         if not closing.done():
             self._surroundings.fatal("the disk did not answer while stopping")
         closing.result()

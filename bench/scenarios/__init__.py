@@ -47,6 +47,7 @@ SCENARIOS = {
     "flood": Scenario("flood", takes_url=True),
     "crowd": Scenario("crowd", peers=("consul",)),
     "failover": Scenario("failover", peers=("etcd",)),
+    "slow-disks": Scenario("slow_disks", peers=("consul",)),
     "recovery": Scenario("recovery"),
     "growth": Scenario("growth"),
     "memory": Scenario("memory", takes_any_peer=True),

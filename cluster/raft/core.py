@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from cluster import members
 from cluster.config import Timing
-from cluster.entry import MEMBERS, REGULAR
+from cluster.entry import MEMBERS, NO_OP, REGULAR
 from cluster.members import Denial, Members
 from cluster.raft import library
 from cluster.raft.appends import Appends
@@ -22,8 +22,6 @@ from cluster.raft.quorum import Quorum
 # After this much time in ``apply`` the remaining entries wait for the next tick.
 APPLY_SLICE_S = 0.002
 COMMANDS_QUEUE = 10_000
-# After asking a peer to take over, a leader appends nothing for this long.
-HAND_OVER_QUIET_S = 0.1
 
 
 def _deny(_: Members) -> Denial:
@@ -71,13 +69,13 @@ class RaftCore(LibraryCore):
         # A follower does not send an identical ack again within this time.
         self.quiet_s = timing.append_period_s / 2
         self.vote_counts_s = timing.vote_counts_s
+        self._doubt_s = timing.doubt_s
         self._apply_entry = apply_entry
         self._on_state_changed = state_changed
         self._want_tick = want_tick
         # False only if the library's queue of proposals is known to be empty.
         self.has_proposals = False
-        # True once an entry that this process proposed was applied while the proposer
-        # was still waiting for it.
+        # True once an entry was applied soon after this process had proposed it.
         self.has_applied_own = False
         self._quiet_until_s = 0.0
         # The commit index and the index of the newest entry that were last sent to the
@@ -160,6 +158,10 @@ class RaftCore(LibraryCore):
         # The library works on its queue for at most one append period (heartbeat
         # interval). If it used all that time, proposals may be left in the queue.
         self.has_proposals = library.now_s() - began_s >= self._append_period_s
+
+    def hold_proposals(self, for_s: float) -> None:
+        """As leader, append nothing for this long, so that a successor has our log."""
+        self._quiet_until_s = library.now_s() + for_s
 
     def forget(self, answer: LibraryCallback) -> None:
         """Remove the callback from the library's tables, which it never cleans up."""
@@ -244,7 +246,6 @@ class RaftCore(LibraryCore):
             self.applied_term = term
             for proposed_term, answer in proposals:
                 if proposed_term == term:
-                    self.has_applied_own = True
                     answer(result, FAIL_REASON.SUCCESS)
                 else:
                     answer(None, FAIL_REASON.DISCARDED)
@@ -280,6 +281,20 @@ class RaftCore(LibraryCore):
         """Record a vote for ``candidate``, so that we cast no other in this term."""
         self.set_term(self.term, candidate)
 
+    def unconfirmed_s(self) -> float:
+        """As leader, return how long no majority has answered; 0 below ``doubt_s``."""
+        silent_s = library.now_s() - self.quorum.heard_s()
+        return silent_s if self.quorum.voters and silent_s > self._doubt_s else 0.0
+
+    def show_doubt(self) -> None:
+        """As leader without a majority, let the followers see that nothing commits.
+
+        They may still hear our heartbeats. An entry that stays uncommitted stops their
+        lease clocks, in all releases.
+        """
+        if self.last_index == self.committed_index:
+            self._journal.add(NO_OP, self.last_index + 1, self.term)
+
     def hand_over_to(self, peer: str) -> bool:
         """Ask ``peer`` to campaign at once; False if it lacks our last entry."""
         node = self._nodes[peer]
@@ -289,9 +304,6 @@ class RaftCore(LibraryCore):
         if node not in self.quorum.voters or matched != self._journal.last_index:
             return False
         self.transferLeadership(node)
-        # With one more entry, our log would be longer than the candidate's, and the
-        # candidate would not get our vote.
-        self._quiet_until_s = library.now_s() + HAND_OVER_QUIET_S
         return True
 
     def state_changed(self, old: int, new: int) -> None:
@@ -300,6 +312,7 @@ class RaftCore(LibraryCore):
         # Forget which entry was sent last: another leader may replace that entry before
         # this replica leads again.
         self._sent_index = 0
+        self._quiet_until_s = 0.0
         if old == library.LEADER:
             self._forget_unsynced_commits()
         self._on_state_changed(old, new)

@@ -7,6 +7,9 @@
    old leader would never learn of the newer term.
 3. If two replicas ask at the same time, one of them goes first. Otherwise each would
    vote for itself, and the cluster would wait for another election timeout.
+4. An election takes two syncs in a row, the candidate's and the voter's. While one is
+   under way, a replica waits that much longer before it begins another. A voter grants
+   no pre-vote while its vote waits for the disk.
 """
 
 from collections.abc import Callable
@@ -30,7 +33,8 @@ class Election:
 
     ``may_vote()`` and ``may_campaign()`` say whether this replica may do so now (see
     `Eligibility`). ``leader_age_s()`` returns the seconds since the last append from a
-    leader, or None if no append has arrived yet.
+    leader, or None if no append has arrived yet. ``sync_s()`` returns how long a sync
+    takes at present.
     """
 
     def __init__(
@@ -43,6 +47,7 @@ class Election:
         may_vote: Callable[[], bool],
         may_campaign: Callable[[], bool],
         leader_age_s: Callable[[], float | None],
+        sync_s: Callable[[], float],
         election_min_s: float,
     ) -> None:
         self._core = core
@@ -52,6 +57,7 @@ class Election:
         self._may_vote = may_vote
         self._may_campaign = may_campaign
         self._leader_age_s = leader_age_s
+        self._sync_s = sync_s
         self._election_min_s = election_min_s
         self._round = 0
         self._granted: set[str] = set()
@@ -77,7 +83,7 @@ class Election:
             core.election_deadline_s = 0.0
             core.may_campaign = True
             return
-        if core.election_deadline_s >= now:
+        if core.election_deadline_s + self._extra_wait_s() >= now:
             return
         if not self._may_campaign():
             core.is_asked_to_lead = False  # Drop the leader's request to take over.
@@ -86,6 +92,12 @@ class Election:
             self._begin_round(now)
         else:  # asked to take the lead, or the only voter
             core.may_campaign = True
+
+    def _extra_wait_s(self) -> float:
+        """Return the time of two syncs if an election may be under way (rule 4)."""
+        core = self._core
+        is_under_way = self._has_yielded or core.leader is None
+        return 2 * self._sync_s() if is_under_way and core.other_voters else 0.0
 
     def _begin_round(self, now: float) -> None:
         core = self._core
@@ -113,7 +125,7 @@ class Election:
             answer = NewerTerm(core.term, to_append=False)
             self._outbox.send_when_synced(peer, answer)
             return
-        if core.is_leader or self._hears_leader():
+        if core.is_leader or self._hears_leader() or not self._journal.is_term_synced:
             return
         _, last_index, last_term = self._journal.log[-1]
         theirs, ours = (message.last_term, message.last_index), (last_term, last_index)
@@ -130,7 +142,8 @@ class Election:
         That is the case if we have just asked for pre-votes too, or have won them, and
         our id is the smaller one.
         """
-        asked_ago_s = library.now_s() - self._asked_s
+        # Our question may have waited for a sync before it left.
+        asked_ago_s = library.now_s() - self._asked_s - self._sync_s()
         is_rival = self._won or asked_ago_s < RIVAL_SHARE * self._election_min_s
         return is_rival and self._node_id < peer
 

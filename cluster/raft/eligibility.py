@@ -3,6 +3,7 @@
 - A replica that stops, or has a nearly full disk, hands the lead over. It seeks the
   lead again only if there is no leader for a while, since it may be the only one with
   the whole log.
+- So does a leader whose disk is much slower than a majority's (see `slow_leader`).
 - If the disk does not answer, a leader steps down, since each write waits for its disk.
   After DISK_HANGS_S the process ends. A full disk does answer, so it ends no process.
 - A leader that hears no majority steps down: its peers may hear it although it does not
@@ -21,9 +22,10 @@ from cluster.raft.log_writer import LogWriter
 
 # A sync that takes this long ends the process.
 DISK_HANGS_S = 30.0
-ASK_EVERY_S = 0.3
-# A leader that is asked to remove itself from the cluster tries for this long to
-# transfer its leadership, and avoids campaigning.
+# A write that begins a new segment of the log takes this many syncs.
+SYNCS_PER_WRITE = 4
+# A leader that is asked to remove itself from the cluster, or has a slow disk, tries
+# for this long to transfer its leadership, and avoids campaigning.
 LEAVE_S = 3.0
 
 
@@ -56,6 +58,8 @@ class Eligibility:
         self._began_s = library.now_s()
         self._next_ask_s = 0.0
         self._asked = 0
+        # The peers to ask while this replica is leaving; if empty, all voters.
+        self._successors: tuple[str, ...] = ()
         self._unheard_since_s: float | None = None
 
     def may_vote(self) -> bool:
@@ -87,16 +91,24 @@ class Eligibility:
 
     @property
     def is_leaving(self) -> bool:
-        """True if this replica is shutting down, or is about to be removed."""
+        """True if this replica is shutting down, or has been told to ``leave``."""
         until_s = self._is_leaving_until_s
         return self.is_stopping or (until_s > 0.0 and library.now_s() < until_s)
 
-    def leave(self) -> None:
-        """Hand the lead over, since this replica is to be removed."""
+    def leave(self, successors: tuple[str, ...] = ()) -> None:
+        """Hand the lead over to one of ``successors``, or to any voter."""
+        self._successors = successors
         self._is_leaving_until_s = library.now_s() + LEAVE_S
 
     def _is_disk_stuck(self) -> bool:
-        return self._writer.busy_s() > self._timing.election_max_s
+        """True if the write under way takes far longer than the last one did."""
+        usual_s = SYNCS_PER_WRITE * self._writer.usual_s
+        return self._writer.busy_s() > 2 * self._timing.election_max_s + usual_s
+
+    def is_sync_slow(self) -> bool:
+        """True if the sync under way outlasts a heartbeat, but does not hang."""
+        is_slow = self._writer.busy_s() > self._timing.append_period_s
+        return is_slow and not self._is_disk_stuck()
 
     def _is_leaderless(self) -> bool:
         age_s = self._leader_age_s()
@@ -136,6 +148,8 @@ class Eligibility:
         is_deaf = silent_s > self._timing.leader_fallback_s
         if not self._others() or not self._core.is_leader or not is_deaf:
             self._unheard_since_s = None
+            if self._core.is_leader and self._core.unconfirmed_s():
+                self._core.show_doubt()
             return
         if self._unheard_since_s is None:
             self._unheard_since_s = now_s
@@ -147,9 +161,10 @@ class Eligibility:
 
     def hand_over_if_unfit(self) -> None:
         """If this leader is leaving or low on disk, ask peers in turn to take over."""
-        peers = self._others()
-        if self._is_fit() or not peers or not self._core.is_leader:
+        if self._is_fit() or not self._core.is_leader:
             return
+        is_chosen = library.now_s() < self._is_leaving_until_s
+        peers = self._successors if is_chosen and self._successors else self._others()
         now_s = library.now_s()
         if now_s < self._next_ask_s:
             return
@@ -157,5 +172,9 @@ class Eligibility:
             peer = peers[self._asked % len(peers)]
             self._asked += 1
             if self._core.hand_over_to(peer):
-                self._next_ask_s = now_s + ASK_EVERY_S
+                # With one more entry, our log would be longer than the candidate's, and
+                # it would not get our vote. Its request first waits for its own sync.
+                syncs_s = 2 * self._writer.expected_s()
+                self._core.hold_proposals(self._timing.election_min_s / 3 + syncs_s)
+                self._next_ask_s = now_s + self._timing.election_min_s + syncs_s
                 return

@@ -56,6 +56,7 @@ class RaftJournal(Journal):
         self.mark = 0
         self.synced_mark = 0
         self.durable_index = 0
+        self._term_mark = 0
         self._pending: list[Record] = []
         # Running totals of entry bytes since this process started: appended to the log,
         # given to the log worker, and synced to disk.
@@ -63,7 +64,7 @@ class RaftJournal(Journal):
         self._term = term
         self._voted_for = voted_for
         last = log[-1][1] if log else 0
-        # The last entry that was given to the log worker.
+        # The last entry that may be sent: usually the last one given to the log worker.
         self.handed_index = last
         self._commit_index = min(commit_index, last) if last else 1
         self._commit_written = self._commit_index
@@ -99,6 +100,11 @@ class RaftJournal(Journal):
     def has_pending(self) -> bool:
         """True if records wait to be written."""
         return bool(self._pending)
+
+    @property
+    def is_term_synced(self) -> bool:
+        """True unless a new term or vote is on its way to the disk."""
+        return self._term_mark <= self.synced_mark
 
     @property
     def unsynced_bytes(self) -> int:
@@ -240,6 +246,7 @@ class RaftJournal(Journal):
         """Record the term and the vote."""
         self._term, self._voted_for = term, voted_for
         self._append(HardState(term, voted_for))
+        self._term_mark = self.mark
 
     def getCurrentTerm(self) -> int:  # noqa: N802
         """Return the current term."""

@@ -95,7 +95,8 @@ class LeaderContact:
 
     def append_age_s(self) -> float | None:
         """Seconds since the last append of another leader; 0.0 while leading."""
-        return self._age_s(self._transport.last_append_s)
+        is_leader = self._core.is_leader
+        return 0.0 if is_leader else self._age_s(self._transport.last_append_s)
 
     def leader_age_s(self) -> float | None:
         """Seconds since we last heard from a leader, or last were the leader.
@@ -125,5 +126,5 @@ class LeaderContact:
 
     def _age_s(self, heard_s: float | None) -> float | None:
         if self._core.is_leader:
-            return 0.0
+            return self._core.unconfirmed_s()
         return None if heard_s is None else library.now_s() - heard_s

@@ -19,6 +19,12 @@ from cluster.storage.exhaustion import lacking
 from cluster.storage.retrying_worker import RetryingWorker
 from cluster.storage.wal import Wal
 
+# A disk that needs longer for a sync is slow.
+SLOW_SYNC_S = 0.1
+# Raft's times follow the time of a sync up to this bound. A slower disk could not
+# deliver a vote within ``Timing.vote_counts_s`` anyway.
+MAX_FOLLOWED_S = 1.8
+
 
 class LogWriter:
     """Writes the journal's records, and calls ``synced()`` after each sync."""
@@ -45,10 +51,11 @@ class LogWriter:
         self._began_s = self._tried_s = 0.0
         self._is_waiting = False
         self.syncs = 0
-        # The number of syncs that took longer than an election timeout. Each of them
-        # may have made a leader step down.
+        # The number of syncs that took longer than ``slow_s``.
         self.slow_syncs = 0
         self.last_sync_s = 0.0
+        # When the last sync ended.
+        self.ended_s = 0.0
 
     @property
     def is_due(self) -> bool:
@@ -66,7 +73,7 @@ class LogWriter:
         def synced(_: None) -> None:
             self.syncs += 1
             self.last_sync_s = self.hanging_s()
-            self._is_busy = False
+            self._is_busy, self.ended_s = False, library.now_s()
             if self.last_sync_s > self._slow_s:
                 self.slow_syncs += 1
             self._on_sync(self.last_sync_s)
@@ -78,6 +85,25 @@ class LogWriter:
     def busy_s(self) -> float:
         """How long the sync under way has taken so far; 0 when there is none."""
         return library.now_s() - self._began_s if self._is_busy else 0.0
+
+    @property
+    def usual_s(self) -> float:
+        """How long the last sync took, but at most MAX_FOLLOWED_S."""
+        return min(self.last_sync_s, MAX_FOLLOWED_S)
+
+    def expected_s(self) -> float:
+        """Like ``usual_s``, but counts the sync under way if it is longer."""
+        return min(max(self.last_sync_s, self.busy_s()), MAX_FOLLOWED_S)
+
+    def rested_s(self, syncs: float) -> float:
+        """Return when a slow disk will have been idle for the time of so many syncs.
+
+        A disk that is not slow needs no rest.
+        """
+        if self.last_sync_s <= SLOW_SYNC_S:
+            return 0.0
+        since_s = library.now_s() if self._is_busy else self.ended_s
+        return since_s + syncs * self.usual_s
 
     def hanging_s(self) -> float:
         """How long the current write attempt has been blocked; 0 if there is none."""

@@ -102,9 +102,9 @@ class Nearness:
         now_s = library.now_s()
         # If one of our own proposals was applied here, we have every write that was
         # acknowledged before we proposed it, so no query is needed. The proposal is at
-        # most ``attempt_s`` old, which is less than the allowed lag, ``near_s``.
+        # most half of ``near_s`` old (see `proposals`).
         if self._core.has_applied_own:
-            self.was_complete(now_s - self._timing.attempt_s)
+            self.was_complete(now_s - self._timing.near_s / 2)
             return True
         self._ask(now_s, every_s=self._timing.append_period_s)
         return self.is_near()
@@ -172,7 +172,7 @@ class Nearness:
     def on_query(self, peer: str, query: IndexQuery) -> None:
         """As leader, name an index that includes every acknowledged write."""
         core = self._core
-        if core.is_leader:
+        if core.is_leader and not core.unconfirmed_s():
             # A new leader does not know yet how much of its log is committed, so it
             # answers with its last index.
             is_new = core.applied_term != core.term

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from cluster.config import ClusterConfig
+from cluster.config import ClusterConfig, Timing
 from cluster.fail_stop import fail_stop
 from cluster.identity import Identity, Standing, new_cluster_id
 from cluster.ledger import BatchResult, Ledger
@@ -28,7 +28,7 @@ from cluster.raft.founding import Founding
 from cluster.raft.gateway import Gateway
 from cluster.raft.high_water import FORMAT, HighWater, HighWaterMarks, Remembered
 from cluster.raft.leader_contact import LeaderContact
-from cluster.raft.log_writer import LogWriter
+from cluster.raft.log_writer import SLOW_SYNC_S, LogWriter
 from cluster.raft.member_addresses import MemberAddresses
 from cluster.raft.missing_files import MissingFiles
 from cluster.raft.nearness import Nearness
@@ -38,6 +38,7 @@ from cluster.raft.read_index import ReadIndex
 from cluster.raft.recovery import Recovery
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
+from cluster.raft.slow_leader import SlowLeader
 from cluster.raft.snapshot_receiver import SnapshotReceiver
 from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
@@ -51,6 +52,13 @@ MIN_WAIT_S = 0.001
 # The timer's longest wait: short enough to notice a hanging disk, and to send
 # keep-alives.
 MAX_WAIT_S = 0.05
+# After a slow sync, a leader waits for the commit, and then for the next batches of the
+# replicas that it has answered. These would otherwise just miss a sync, and each write
+# would take twice as long. Both waits are shares of the time of a sync.
+COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
+# A slow disk syncs the commit index alone only after it was idle for the time of this
+# many syncs, since the next write would have to wait for that sync.
+IDLE_SYNCS = 10
 
 
 class NodeEvents(Protocol):
@@ -87,6 +95,8 @@ class RaftNode:
         self._loop = asyncio.get_running_loop()
         self._turn_asked = self.is_closed = False
         self._next_housekeeping_s = 0.0
+        # The newest commit index that this replica had as leader, and since when.
+        self._committed = (0, 0.0)
         self.elections_won = 0
         # The identity with which this replica enters a cluster, while that identity is
         # being written to disk.
@@ -105,7 +115,7 @@ class RaftNode:
             recovery.wal,
             surroundings,
             self._synced,
-            slow_s=config.timing.election_min_s,
+            slow_s=Timing().election_min_s,
         )
         self.durable_identity = DurableIdentity(
             recovery.identity,
@@ -241,6 +251,16 @@ class RaftNode:
             hang_up=surroundings.links.drop,
             fatal=surroundings.fatal,
         )
+        self.outbox.is_sync_slow = self.eligibility.is_sync_slow
+        self.outbox.on_vote_request = self.transport.on_vote_request
+        self.slow_leader = SlowLeader(
+            self.core,
+            self.journal,
+            self.writer,
+            self.transport,
+            leave=self.eligibility.leave,
+            report=surroundings.report,
+        )
         self.divergence = Divergence(ledger, surroundings.fatal)
         self.election = Election(
             self.core,
@@ -250,6 +270,7 @@ class RaftNode:
             may_vote=self.eligibility.may_vote,
             may_campaign=self._may_campaign,
             leader_age_s=self.leader_contact.append_age_s,
+            sync_s=self.writer.expected_s,
             election_min_s=config.timing.election_min_s,
         )
         self.founding = Founding(
@@ -299,7 +320,7 @@ class RaftNode:
             self.compaction.release()
             self.high_water.save_if_due(now)
             self.save_addresses()
-            if self.journal.write_commit():
+            if now >= self.writer.rested_s(IDLE_SYNCS) and self.journal.write_commit():
                 self.wake()
             self.writer.repeat()
         due_s = self._next_due_s(now)
@@ -380,12 +401,36 @@ class RaftNode:
             self.election.before_tick()
             self.core.tick()
             self.eligibility.after_tick()
-            self.writer.write()
+            self._write()
             self.core.send_updates()
         finally:
             self.outbox.end_tick()
 
+    def _write(self) -> None:
+        journal, writer = self.journal, self.writer
+        if not self.core.is_leader or not self._is_gathering():
+            writer.write()
+        if (
+            writer.busy_s() > SLOW_SYNC_S
+            and journal.handed_index == journal.durable_index
+        ):
+            # A slow sync without entries holds up new entries. Send them now, or the
+            # followers would see an idle leader, and their lease clocks would run.
+            journal.handed_index = journal.last_index
+
+    def _is_gathering(self) -> bool:
+        """True if a leader with a slow disk should not begin its next sync yet."""
+        now_s = library.now_s()
+        if now_s >= self.writer.rested_s(COMMIT_SYNCS):
+            return False
+        committed = self.core.committed_index
+        if committed != self._committed[0]:
+            self._committed = committed, now_s
+        is_new = now_s < self._committed[1] + GATHER_SYNCS * self.writer.usual_s
+        return is_new or committed < self.journal.durable_index
+
     def _synced(self) -> None:
+        self.slow_leader.on_synced()
         self.outbox.on_synced()
         self.transport.on_synced()
         self.wake_if_due()

@@ -6,6 +6,8 @@
 3. If there is only one voter, its appends wait as well. With more voters, a majority
    has synced the leader's term, and syncs each entry before it is committed. Here all
    of that depends on the leader's disk alone.
+4. While an ack waits for a slow sync, a copy that acknowledges nothing leaves at once.
+   It tells a leader of any release that this follower is alive.
 
 The messages of one tick are sent at its end, so that entries can replace an empty
 append before them.
@@ -15,7 +17,15 @@ from collections import deque
 from collections.abc import Callable
 
 from cluster.raft.journal import RaftJournal
-from cluster.raft.wire import Append, Forward, ForwardAnswer, Message, TimeoutNow
+from cluster.raft.wire import (
+    Ack,
+    Append,
+    Forward,
+    ForwardAnswer,
+    Message,
+    RequestVote,
+    TimeoutNow,
+)
 
 # These messages promise nothing about our disk, so they need not wait for a sync.
 _PROMISE_NOTHING = (Forward, ForwardAnswer, TimeoutNow)
@@ -27,6 +37,11 @@ MAX_HELD = 10_000
 
 class Outbox:
     """Messages on their way to ``put(peer, message)``, in order per peer."""
+
+    # The node sets these two. The first is true while a sync is slow but does not hang.
+    is_sync_slow: Callable[[], bool] = staticmethod(lambda: False)
+    # Called with the term just before a request for votes leaves.
+    on_vote_request: Callable[[int], None] = staticmethod(lambda _: None)
 
     def __init__(
         self, journal: RaftJournal, put: Callable[[str, Message], bool]
@@ -69,6 +84,9 @@ class Outbox:
             return self._send(peer, message)
         if mark <= self._journal.synced_mark and not self._held:
             return self._send(peer, message)
+        if type(message) is Ack and self.is_sync_slow():
+            alive = Ack(message.term, message.next_index, False, False, message.seq)
+            self._send(peer, alive)
         self._held.append((mark, peer, message))
         if len(self._held) > MAX_HELD:
             self._held.popleft()
@@ -97,4 +115,6 @@ class Outbox:
         synced = self._journal.synced_mark
         while self._held and self._held[0][0] <= synced:
             _, peer, message = self._held.popleft()
+            if type(message) is RequestVote:
+                self.on_vote_request(message.term)
             self._put(peer, message)

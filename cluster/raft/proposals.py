@@ -6,7 +6,7 @@ from collections.abc import Callable
 from cluster.batcher import AttemptOutcome, OnOutcome
 from cluster.identity import Standing
 from cluster.ledger import BatchResult
-from cluster.raft.library import FAIL_REASON
+from cluster.raft.library import FAIL_REASON, now_s
 from cluster.raft.node import RaftNode
 
 # Maps the library's result codes to outcomes. In measurements, no proposal with the
@@ -37,7 +37,16 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
         )
         return refusal.cancel
 
+    fresh_until_s = now_s() + node.config.timing.near_s / 2
+
     def on_library(result: BatchResult | None, reason: int) -> None:
+        if reason == FAIL_REASON.SUCCESS and not node.leader_contact.caught_up:
+            # A replica that answers a write must serve reads, too. An old proposal does
+            # not prove that it has caught up, so the batcher has to propose again.
+            if now_s() > fresh_until_s:
+                reason = FAIL_REASON.UNKNOWN_OUTCOME
+            else:
+                core.has_applied_own = True
         answer(_OUTCOMES.get(reason, AttemptOutcome.UNKNOWN), result)
 
     core.propose(payload, on_library)

@@ -68,6 +68,8 @@ class RaftTransport(Transport):
         self._appends = appends
         self._request_base = request_base
         self._held_acks: dict[str, Ack] = {}
+        # When each follower first acknowledged the index of its held ack.
+        self._held_since_s: dict[str, float] = {}
         self._recent_acks = RecentAcks()
         self._rewound_at: dict[str, int] = {}
         self._answering_seq = 0
@@ -98,8 +100,6 @@ class RaftTransport(Transport):
             out = Forward(self._request_base + request_id, message["command"])
         else:
             out = to_message(message, self.core.denial)
-            if kind == "request_vote":
-                self._votes.asked(message["term"], now_s=library.now_s())
         return self._outbox.send_when_synced(peer, out)
 
     def _ack(self, message: LibraryMessage) -> Ack:
@@ -122,6 +122,22 @@ class RaftTransport(Transport):
             message["success"],
             self._answering_seq,
         )
+
+    def on_vote_request(self, term: int) -> None:
+        """Begin to count votes. Our own sync is over, and takes none of their time."""
+        self._votes.asked(term, now_s=library.now_s())
+
+    def synced_before(self, at_s: float) -> set[str]:
+        """Return the followers that had the entries of our last sync by that time.
+
+        Call this after the sync, and before ``on_synced``.
+        """
+        return {
+            peer
+            for peer, ack in self._held_acks.items()
+            if ack.next_index > self._journal.durable_index
+            and self._held_since_s[peer] <= at_s
+        }
 
     def on_synced(self) -> None:
         """More of our log is on disk: count the acks that waited for it."""
@@ -256,8 +272,9 @@ class RaftTransport(Transport):
 
     def _hold(self, peer: str, ack: Ack) -> None:
         kept = self._held_acks.get(peer)
-        if kept is None or kept.term < ack.term or kept.next_index <= ack.next_index:
+        if kept is None or kept.term < ack.term or kept.next_index < ack.next_index:
             self._held_acks[peer] = ack
+            self._held_since_s[peer] = library.now_s()
 
     def forget_acks(self, peer: str) -> None:
         """The peer has restarted, maybe on an empty disk: discard its former acks."""

@@ -89,6 +89,8 @@ settings:
   SERVICE_REGISTRY_EXCLUSIVE_ADDRESS: replace
   # Processes for the leader's health checks. By default, their number follows the load.
   # HEALTH_CHECK_WORKERS: 0
+  # Multiplies Raft's timeouts, if a slow network or starved processors cause elections.
+  # SERVICE_REGISTRY_RAFT_MULTIPLIER: 3
 # The settings file, for those without a variable: {load_balancing: {strategy: p2c}}.
 config: {}
 # Settings from a secret or a ConfigMap: [{secretRef: {name: my-settings}}].

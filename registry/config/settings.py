@@ -97,6 +97,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     raft_tls_key_file: str = ""
     raft_tls_ca_file: str = ""
     single: bool = False
+    raft_multiplier: int = 1
 
 
 class HanaConfig(msgspec.Struct, frozen=True):

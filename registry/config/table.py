@@ -286,6 +286,12 @@ SETTINGS: tuple[Setting, ...] = (
         "certificate authority that signs the members' certificates",
     ),
     Setting(
+        "cluster.raft_multiplier",
+        "SERVICE_REGISTRY_RAFT_MULTIPLIER",
+        count(min_count=1, max_count=10),
+        "multiplies Raft's timeouts, from 1 to 10, for slow networks or processors",
+    ),
+    Setting(
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,

@@ -15,7 +15,7 @@ from typing import NoReturn
 
 import structlog
 
-from cluster.config import ClusterConfig
+from cluster.config import ClusterConfig, Timing
 from cluster.errors import StartRefused
 from cluster.ports import Surroundings
 from cluster.raft import library
@@ -160,6 +160,7 @@ class Replication:
                 members,
                 cluster.advertise,
                 SCHEMA,
+                timing=Timing().multiplied(cluster.raft_multiplier),
                 limits=memory.log_limits(self.memory_bytes),
                 address=str(cluster.peers.get(cluster.node_id, "")),
                 may_be_large=may_be_large,

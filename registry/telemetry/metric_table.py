@@ -302,8 +302,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_sync_duration_seconds": (HISTOGRAM, "Time of an fsync of the"
             " Raft log"),
         "registry_raft_syncs_total": (COUNTER, "Fsyncs of the Raft log"),
-        "registry_raft_slow_syncs_total": (COUNTER, "Fsyncs that took longer than an"
-            " election timeout"),
+        "registry_raft_slow_syncs_total": (COUNTER, "Fsyncs that took over 0.3 s"),
         "registry_raft_last_sync_seconds": (GAUGE, "Time of the last fsync, or of the"
             " running one if longer"),
         "registry_raft_disk_free_bytes": (GAUGE, "Free space for the data folder;"

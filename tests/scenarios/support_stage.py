@@ -17,7 +17,7 @@ from tests.scenarios.support_actor import Actor
 from tests.scenarios.support_hands import HandClock, Wires
 
 # A script's leader goes on leading though its followers are silent for a while.
-PATIENT = Timing(leader_fallback_s=30.0)
+PATIENT = Timing(leader_fallback_s=30.0, doubt_s=30.0)
 # A follower that lacks a part of a snapshot gets the snapshot.
 SMALL = Limits(trailing_entries=0, catch_up_max_bytes=0, snapshot_piece_bytes=64)
 

@@ -5,10 +5,12 @@ request for a vote arrive before B's next turn. In that turn it applies and answ
 while there is no leader.
 """
 
+from dataclasses import replace
+
 from cluster.raft import wire
 from cluster.raft.leader_contact import LeaderContact
 from tests.scenarios.support_actor import Attempt
-from tests.scenarios.support_stage import Stage
+from tests.scenarios.support_stage import PATIENT, Stage
 
 
 class ByWhoLeads(LeaderContact):
@@ -23,9 +25,10 @@ class ByWhoLeads(LeaderContact):
         )
 
 
-async def _play(*lacking: type) -> tuple[Stage, Attempt]:
+async def _play(*lacking: type, near_s: float = 200.0) -> tuple[Stage, Attempt]:
     """Return the stage right after the turn in which B answered."""
-    stage = await Stage.open("abc", lacking=lacking)
+    timing = replace(PATIENT, near_s=near_s)  # The script takes a minute.
+    stage = await Stage.open("abc", lacking=lacking, timing=timing)
     stage.isolate("b")
     stage.elect("a", "c")
     stage["a"].propose(b"x")
@@ -59,6 +62,13 @@ async def test_a_replica_that_answered_a_write_has_caught_up() -> None:
     assert attempt.acknowledged()
     assert stage["b"].core.leader is None
     assert stage["b"].node.leader_contact.caught_up
+
+
+async def test_an_old_proposal_neither_proves_that_nor_is_answered() -> None:
+    stage, attempt = await _play(near_s=PATIENT.near_s)
+
+    assert not attempt.acknowledged()
+    assert not stage["b"].node.leader_contact.caught_up
 
 
 async def test_judged_by_the_present_leader_it_has_answered_without_catching_up() -> (

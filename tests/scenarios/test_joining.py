@@ -190,7 +190,7 @@ async def test_announced_earlier_it_applies_an_entry_that_a_power_cut_removes() 
 async def _a_steps_down(*lacking: type) -> Attempt:
     """The disk hangs, and there is another voter now: A gives the lead up."""
     stage, attempt = await _a_vote_for_d(*lacking)
-    stage.clock.advance(stage.timing.election_max_s)
+    stage.clock.advance(2 * stage.timing.election_max_s)
     stage["a"].node.eligibility.check_disk()
     assert not stage["a"].leads
     stage.tick("a")

@@ -11,6 +11,8 @@ class HastyOutbox(Outbox):
 
     def send_when_synced(self, peer: str, message: Message) -> bool:
         """Send at once."""
+        if type(message) is RequestVote:
+            self.on_vote_request(message.term)
         return self.send(peer, message)
 
 

@@ -107,6 +107,14 @@ def test_a_restored_cluster_never_begins_without_its_state(
     expect_no_violation(*seeds_of("lists", 8), "--profile", "restored")
 
 
+@pytest.mark.parametrize("profile", ["throttled", "uneven"])
+@pytest.mark.parametrize(("workload", "count"), [("lists", 4), ("leases", 1)])
+def test_seeds_with_slow_disks_and_different_times(
+    profile: str, workload: str, count: int, expect_no_violation: Simulate
+) -> None:
+    expect_no_violation(*seeds_of(workload, count), "--profile", profile)
+
+
 def test_seed_repeats_exactly(expect_no_violation: Simulate) -> None:
     """A new process gives the same history as one that has run other seeds."""
     arguments = ("--seeds", "2", "--start", "1000", "--seconds", "15", "--digest")

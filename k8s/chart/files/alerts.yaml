@@ -133,7 +133,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes longer than an election time-out, so the replica cannot stay the leader"
+          summary: "The disk of {{ $labels.instance }} needs more than 0.3 s for some syncs, so writes may be slow"
           try: Find the other programs that write there, or give the data directory a disk of its own.
           runbook: docs/operations/on-call.md#a-disk-is-slow
       - alert: RegistryDiskNearlyFull

@@ -17,7 +17,8 @@ from math import inf
 # A span between two observations that is longer does not count.
 LONGEST_SPAN_S = 0.25
 
-# A leader without a majority continues for 0.55 s, and is missed after 0.35 s.
+# A leader without a majority steps down after 0.55 s, and is missed after 0.35 s. One
+# with longer timeouts appends an entry at that time, which is then seen not to commit.
 MAX_OWED_S = 1.0
 
 
@@ -41,6 +42,13 @@ class LeaseClock:
         self._steady_from_s: float | None = None
         # When a span was last postponed. Other replicas may have counted it.
         self.postponed_s = -inf
+        # How long a proof of life takes to get into the log; 0 unless disks are slow.
+        self.write_s = 0.0
+
+    @property
+    def max_owed_s(self) -> float:
+        """The longest time that may be counted before a problem is noticed."""
+        return MAX_OWED_S + self.write_s
 
     def observe(self, now_s: float, *, able: bool, unnoticed_s: float = 0.0) -> None:
         """Count the time since the last observation, if it counts.
@@ -61,9 +69,9 @@ class LeaseClock:
             # This span does not count, but the time before it may have been counted.
             # Debts are not added up, since nothing is counted while there is one.
             ago_s = unnoticed_s - (now_s - self._counted_s)
-            self._debt_s = max(self._debt_s, min(MAX_OWED_S, ago_s))
+            self._debt_s = max(self._debt_s, min(self.max_owed_s, ago_s))
         self._able = able
-        self._doubt_s = max(0.0, min(unnoticed_s, 1.0)) if able else 0.0
+        self._doubt_s = max(0.0, min(unnoticed_s, self.max_owed_s)) if able else 0.0
         self._observed_s = now_s
 
     def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
@@ -85,10 +93,12 @@ class LeaseClock:
         return max(0.0, now_s - begin_s)
 
     def sure(self, now_s: float) -> float:
-        """Return lease time without any span that may still turn out not to count."""
-        if not self._able:
-            return self._value_s - self._debt_s
-        return self._value_s + self._span_s(now_s) - self._debt_s - self._doubt_s
+        """Return lease time without any span that may still turn out not to count.
+
+        Every proof of life that arrived before that time is in the log.
+        """
+        sure_s = self._value_s - self._debt_s - self.write_s
+        return sure_s + self._span_s(now_s) - self._doubt_s if self._able else sure_s
 
     def _span_s(self, now_s: float) -> float:
         if self._observed_s is None:

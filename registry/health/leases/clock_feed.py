@@ -3,9 +3,14 @@
 They can if the replica has caught up, heard the leader (as the leader: a majority) a
 moment ago, has applied what is in the log (so it was synced and committed), and has
 disk space.
+
+On slow disks every commit takes long, and a clock that stopped for each would never end
+a lease. So once slow commits are usual, the clock runs through them, and leases last
+longer by the time that a write takes.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 
@@ -20,6 +25,10 @@ EACH_S = 0.05
 HEARD_S = 0.35
 USUAL_SILENCE_S = 0.1
 COMMITS_S = 0.25
+# Slow commits are usual if there were this many within USUAL_WITHIN_S.
+USUAL_COUNT, USUAL_WITHIN_S = 3, 30.0
+# A commit that takes longer is an outage, however often it happens.
+SLOWEST_COMMIT_S = 2.5
 # With little disk space a replica refuses writes. In a cluster of one those are all
 # writes.
 DISK_LOW = "disk_low"
@@ -41,6 +50,8 @@ class LeaseClockFeed:
         self._view = view
         self._applied_index = -1
         self._moved_s = 0.0
+        # The end and the duration of the last slow commits.
+        self._slow: deque[tuple[float, float]] = deque(maxlen=USUAL_COUNT)
         self._term: int | None = None
         self._commit_index = 0
         # When the leader last committed: then it had a majority.
@@ -59,6 +70,7 @@ class LeaseClockFeed:
         # replica's copy before it is on disk.
         if view.applied_index != self._applied_index:
             self._applied_index = view.applied_index
+            self._note_commit(now_s)
             self._moved_s = now_s
         if view.applied_index >= view.last_index:
             self._moved_s = now_s
@@ -67,7 +79,7 @@ class LeaseClockFeed:
         able = (
             view.caught_up
             and view.leader is not None
-            and stalled_s < COMMITS_S
+            and stalled_s < COMMITS_S + self._lease_clock.write_s
             and silent_s < HEARD_S
             and DISK_LOW not in view.degraded
         )
@@ -81,6 +93,15 @@ class LeaseClockFeed:
             self._commit_index, self._committed_s = view.commit_index, now_s
         unnoticed_s = max(stalled_s, silent_s - USUAL_SILENCE_S)
         self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
+
+    def _note_commit(self, now_s: float) -> None:
+        """Tell the clock how long a write takes: the commit before it, and its own."""
+        slow, took_s = self._slow, now_s - self._moved_s
+        if COMMITS_S <= took_s <= SLOWEST_COMMIT_S:
+            slow.append((now_s, took_s))
+        recent = [took_s for at_s, took_s in slow if now_s - at_s < USUAL_WITHIN_S]
+        is_usual = len(recent) == USUAL_COUNT
+        self._lease_clock.write_s = 2 * min(recent) if is_usual else 0.0
 
 
 def _silent_s(view: ClusterView) -> float:

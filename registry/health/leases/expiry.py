@@ -22,7 +22,7 @@ import structlog
 from registry.errors import RegistryError
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.check_plan import CheckSettings
-from registry.health.leases.clock import MAX_OWED_S, LeaseClock
+from registry.health.leases.clock import LeaseClock
 from registry.health.leases.deadlines import Deadlines
 from registry.health.leases.expiry_queue import ExpiryQueue
 from registry.health.leases.trimming import trim_past
@@ -230,7 +230,7 @@ class LeaseExpiry(Listener):
         for countdown in self._leases.countdowns(lease):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
-            if age_s + MAX_OWED_S >= steady_s:
+            if age_s + self._lease_clock.max_owed_s >= steady_s:
                 # A restart or a break came in between, so the leader may have counted
                 # more. Only the wall clock can tell, unless it is plainly wrong.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
@@ -355,7 +355,7 @@ class LeaseExpiry(Listener):
                     Expiry(service_id, generation, first.position, first.lasts_s)
                 )
         at_ms = self._clock.wall_ms()
-        deadline_s = self._clock.now_s() + DEADLINE_S
+        deadline_s = self._clock.now_s() + DEADLINE_S + self._lease_clock.write_s
         if leases:
             await self._end(Expire(items=tuple(leases), at_ms=at_ms), deadline_s)
         if checks:

@@ -41,7 +41,7 @@ class Calm:
         self._is_blind = False
         timing = workload.caller.conditions.timing
         slowness = timing.append_period_s / Timing().append_period_s
-        self._slack_s = SLACK_S * slowness
+        self._slack_s = SLACK_S * slowness + 8 * workload.caller.conditions.throttled_s
 
     async def check(self) -> None:
         """Wait for the truth, then see whether it stays."""

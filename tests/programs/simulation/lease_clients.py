@@ -70,6 +70,8 @@ class LeaseWorkload:
         judge = caller.judge
         self.lease_judge = make_judge(judge, caller.now_s)
         self.lease_judge.replicas = len(caller.nodes)
+        self._slow_s = 4 * caller.conditions.throttled_s
+        self.lease_judge.able_gap_s += 2 * caller.conditions.throttled_s
         self._is_calm = asyncio.Event()
         self._random = Random(caller.random.getrandbits(64))
         self._wall_offsets_s: dict[str, float] = {}
@@ -254,7 +256,7 @@ class LeaseWorkload:
         async def inside(replica: ReplicaPort) -> T | None:
             assert isinstance(replica, DutyReplica)
             try:
-                return await ask(replica, node.now_s() + REQUEST_S)
+                return await ask(replica, node.now_s() + REQUEST_S + self._slow_s)
             except (RegistryError, ClusterError) as error:
                 self.caller.judge.counts[f"refused:{type(error).__name__}"] += 1
             except Exception as error:
@@ -262,7 +264,7 @@ class LeaseWorkload:
             return None
 
         try:
-            async with asyncio.timeout(GIVES_UP_S):
+            async with asyncio.timeout(GIVES_UP_S + self._slow_s):
                 return await node.call(inside)
         except (ClusterError, NodeDown, TimeoutError):
             return None

@@ -96,6 +96,7 @@ class LeaseJudge:
     def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
         self.services: dict[Key, SimService] = {}
         self.replicas = 0
+        self.able_gap_s = ABLE_GAP_S
         self._judge = judge
         self._now_s = now_s
         self._by_address: dict[tuple[str, int], SimService] = {}
@@ -139,14 +140,16 @@ class LeaseJudge:
     def able_s(self) -> float:
         """Return for how long the cluster has been able to commit by now."""
         silent_s = self._now_s() - self._last_commit_s
-        return self._able_s + (0 if self._is_overloaded else min(silent_s, ABLE_GAP_S))
+        return self._able_s + (
+            0 if self._is_overloaded else min(silent_s, self.able_gap_s)
+        )
 
     def set_overloaded(self, is_overloaded: bool) -> None:
         """No heartbeat is taken during an overload, so its time is not good."""
         if is_overloaded != self._is_overloaded:
             # Until the next commit, nothing shows that the cluster can commit.
-            self._able_s = self.able_s() - (0 if is_overloaded else ABLE_GAP_S)
-            self._last_commit_s = self._now_s() - ABLE_GAP_S
+            self._able_s = self.able_s() - (0 if is_overloaded else self.able_gap_s)
+            self._last_commit_s = self._now_s() - self.able_gap_s
             self._is_overloaded = is_overloaded
 
     def probed(self, key: Key, *, passed: bool, leads_term: int | None) -> None:

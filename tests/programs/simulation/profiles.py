@@ -61,6 +61,7 @@ LAN: tuple[Range, ...] = ((0.0002, 0.002), (0.001, 0.01), (0.005, 0.03))
 WAN: tuple[Range, ...] = ((0.02, 0.05), (0.03, 0.1), (0.05, 0.15))
 FAST_DISK: Range = (0.0002, 0.002)
 DISK_SPEEDS: tuple[Range, ...] = (FAST_DISK, (0.002, 0.02), (0.01, 0.06))
+THROTTLED_DISKS: tuple[Range, ...] = ((0.1, 0.4), (0.45, 0.5), (0.65, 0.7))
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +81,10 @@ class Profile:
     upgrades: bool = False
     # Whether the cluster begins with a restored state, in the midst of the faults.
     restored: bool = False
+    # Each host draws its `raft_multiplier` from these.
+    multipliers: tuple[int, ...] = (1,)
+    # The share of the hosts that have the drawn disk. The others have a fast one.
+    slow_shares: tuple[float, ...] = (1.0,)
 
 
 PROFILES: dict[str, Profile] = {
@@ -109,9 +114,22 @@ PROFILES: dict[str, Profile] = {
         gaps_s=((0.05, 0.5), (0.2, 2.0)),
         restored=True,
     ),
+    "uneven": Profile(
+        disks_s=DISK_SPEEDS[:2],
+        faults=(KILLS, POWER, PAUSES, NETWORK, NETWORK, DISKS, OPERATORS, TRAPS),
+        multipliers=(1, 1, 3, 10),
+    ),
+    "throttled": Profile(
+        disks_s=THROTTLED_DISKS,
+        faults=(KILLS, POWER, PAUSES, NETWORK, DISKS, OPERATORS, TRAPS),
+        gaps_s=((2.0, 8.0), (5.0, 12.0)),
+        multipliers=(1, 1, 1, 3),
+        slow_shares=(0.3, 0.6, 1.0, 1.0),
+    ),
 }
 # ``mixed`` (the default of the runner) draws one of these per seed.
-MIXED = [name for name in PROFILES if name not in ("calm", "restored")]
+BY_NAME_ONLY = ("calm", "restored", "uneven", "throttled")
+MIXED = [name for name in PROFILES if name not in BY_NAME_ONLY]
 
 
 class Majority(Enum):
@@ -156,6 +174,14 @@ class Conditions:
     upgraded_within: float = field(default=1.1, repr=False)
     # Whether commands may be larger than an ordinary entry.
     has_large: bool = field(default=False, repr=False)
+    # See `Profile`.
+    multipliers: tuple[int, ...] = field(default=(1,), repr=False)
+    slow_share: float = field(default=1.0, repr=False)
+
+    @property
+    def throttled_s(self) -> float:
+        """The longest usual sync if disks are throttled, else 0."""
+        return self.disk_s[1] if self.disk_s in THROTTLED_DISKS else 0.0
 
 
 def draw(
@@ -167,7 +193,7 @@ def draw(
     place = PROFILES[profile]
     slowness = random.choice(place.slowness)
     disk_s = random.choice(place.disks_s)
-    if disk_s[1] > 0.03:  # a sync must fit well into an election timeout
+    if disk_s == DISK_SPEEDS[-1]:
         slowness = max(slowness, 2.0)
     return Conditions(
         profile=profile,
@@ -178,14 +204,16 @@ def draw(
         faults=_faults(place, random),
         fault_gap_s=random.choice(place.gaps_s),
         timing=_timing(slowness),
-        limits=_limits(random),
+        limits=_limits(random, is_throttled=disk_s in THROTTLED_DISKS),
         clients=random.choice((2, 4, 8)),
         client_gap_s=random.choice((0.05, 0.15, 0.5)),
         time_call_costs_s=random.choice((0.0, 0.0, 2e-6)),
         faults_from_the_start=random.random() < 0.3 or place.restored,
         upgrades=place.upgrades,
         restored=place.restored,
-        settle_s=20.0 * slowness,
+        settle_s=20.0 * max(slowness, *place.multipliers),
+        multipliers=place.multipliers,
+        slow_share=random.choice(place.slow_shares) if place.slow_shares[1:] else 1.0,
     )
 
 
@@ -211,6 +239,10 @@ def _draw_with_services(
     if profile == "mixed":
         profile = random.choice(LEASE_PROFILES)
     drawn = draw(profile, random, nodes=nodes, seconds=seconds)
+    if drawn.throttled_s:
+        # A new segment takes several syncs, in which lease time rightly stands still.
+        # As in production, that must be rare, or no bound for dead services would hold.
+        drawn = replace(drawn, limits=replace(drawn.limits, segment_bytes=1024 * KIB))
     # A pause may outlast a lease.
     pause_s = random.choice((drawn.pause_s, (0.1, LONG_PAUSE_S)))
     faults = {**drawn.faults, "blind": BLIND} if drawn.faults else {}
@@ -398,15 +430,18 @@ def _timing(slowness: float) -> Timing:
         tick_s=usual.tick_s,
         keep_alive_s=usual.keep_alive_s * slowness,
         attempt_s=usual.attempt_s * slowness,
+        doubt_s=usual.doubt_s * slowness,
+        vote_counts_s=usual.vote_counts_s * slowness,
+        near_s=usual.near_s * slowness,
     )
 
 
-def _limits(random: Random) -> Limits:
+def _limits(random: Random, *, is_throttled: bool) -> Limits:
     """Draw small bounds, so that each is met all the time.
 
     In the order in which they always were: one draw more gives each seed another life.
     """
-    return Limits(
+    limits = Limits(
         entry_commands=random.choice((2, 8, 64)),
         entry_bytes=4 * KIB,
         command_bytes=2 * KIB,
@@ -418,4 +453,10 @@ def _limits(random: Random) -> Limits:
         disk_low_bytes=64 * KIB,
         reserve_bytes=64 * KIB,
         snapshot_piece_bytes=random.choice((1, 4)) * KIB,
+    )
+    if not is_throttled:
+        return limits
+    # With so few syncs, tiny entries and segments could not take the clients' writes.
+    return replace(
+        limits, entry_commands=64, entry_bytes=32 * KIB, segment_bytes=32 * KIB
     )

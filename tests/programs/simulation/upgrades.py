@@ -84,7 +84,7 @@ async def finalize(nodes: list[SimNode], judge: Judge, *, within_s: float) -> No
     try:
         async with asyncio.timeout(within_s):
             asked = cycle(nodes)
-            while not await is_finalized(next(asked)):
+            while not await is_finalized(next(asked), within_s / 10):
                 await asyncio.sleep(POLL_S)
             while judge.newest_schema < NEW:  # it looks at replicas now and then
                 await asyncio.sleep(POLL_S)
@@ -92,11 +92,11 @@ async def finalize(nodes: list[SimNode], judge: Judge, *, within_s: float) -> No
         judge.violated(f"no upgrade can be finalized within {within_s:.0f} s")
 
 
-async def is_finalized(node: SimNode) -> bool:
+async def is_finalized(node: SimNode, within_s: float = FINALIZE_S) -> bool:
     """Ask a replica to end the upgrade; return whether it did."""
-    deadline_s = node.now_s() + FINALIZE_S
+    deadline_s = node.now_s() + within_s
     try:
-        async with asyncio.timeout(2 * FINALIZE_S):
+        async with asyncio.timeout(2 * within_s):
             schema = await node.call(lambda r: r.finalize(deadline_s=deadline_s))
     except (NodeDown, ClusterError, TimeoutError):
         return False

@@ -23,6 +23,7 @@ async def converge(
     within_s: float,
     schema: int = FIRST,
     at_rest: bool = True,
+    may_sync: bool = False,
 ) -> None:
     """Wait until all replicas agree and each takes a write, or call it a violation.
 
@@ -31,6 +32,7 @@ async def converge(
 
     They also agree on ``schema`` at least, as soon as all replicas understand it. If
     they are not ``at_rest``, writes go on and each may be at another one of them.
+    With ``may_sync``, entries may be under way even so: throttled disks are never idle.
     """
     try:
         async with asyncio.timeout(within_s):
@@ -38,7 +40,7 @@ async def converge(
                 while not await workload.probe(node):
                     await asyncio.sleep(POLL_S)
             while not (
-                _agree([n.status() for n in nodes], at_rest=at_rest)
+                _agree([n.status() for n in nodes], at_rest=at_rest, may_sync=may_sync)
                 and _know(nodes, schema)
             ):
                 await asyncio.sleep(POLL_S)
@@ -91,7 +93,9 @@ def _know(nodes: list[SimNode], schema: int) -> bool:
     return all(r is not None and r.schema >= schema for r in replicas)
 
 
-def _agree(views: list[ClusterView | None], *, at_rest: bool) -> bool:
+def _agree(
+    views: list[ClusterView | None], *, at_rest: bool, may_sync: bool = False
+) -> bool:
     known = [view for view in views if view is not None and view.caught_up]
     return (
         len(known) == len(views)
@@ -99,5 +103,9 @@ def _agree(views: list[ClusterView | None], *, at_rest: bool) -> bool:
         and len({(view.term, view.leader) for view in known}) == 1
         and all(member.connected for view in known for member in view.members)
         and not (at_rest and len({view.applied_index for view in known}) > 1)
-        and not (at_rest and any(v.applied_index != v.last_index for v in known))
+        and (
+            may_sync
+            or not at_rest
+            or all(v.applied_index == v.last_index for v in known)
+        )
     )

@@ -6,7 +6,7 @@ found - clients and nemesis - heal - converge - check
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any
 
@@ -21,7 +21,7 @@ from tests.programs.simulation.clients import (
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.majorities import LostMajority
 from tests.programs.simulation.nemesis import Nemesis
-from tests.programs.simulation.profiles import Conditions, Majority
+from tests.programs.simulation.profiles import FAST_DISK, Conditions, Majority
 from tests.programs.simulation.restored import restore_one
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.upgrades import finalize, old_version_returns
@@ -197,6 +197,7 @@ class World:
             within_s=self.conditions.settle_s,
             schema=schema,
             at_rest=self.workload.rests if at_rest is None else at_rest,
+            may_sync=bool(self.conditions.throttled_s) and not self.workload.rests,
         )
 
     def _stop(self, _: object) -> None:
@@ -210,11 +211,15 @@ class World:
         return Random(f"{self.seed}/{purpose}")
 
     def _node(self, host: Host, name: str, ids: tuple[str, ...]) -> SimNode:
+        random = self._random(f"speed of {name}")
+        if self.conditions.throttled_s and random.random() < self.conditions.slow_share:
+            host = replace(host, sync_s=lambda: random.uniform(*self.conditions.disk_s))
+        factor = random.choice(self.conditions.multipliers)
         config = ClusterConfig(
             node_id=name,
             members=ids,
             advertise=f"http://{name}",
-            timing=self.conditions.timing,
+            timing=self.conditions.timing.multiplied(factor),
             schema=self.schema,
             limits=self.conditions.limits,
             # Only a cluster whose members change has a use for announced addresses.
@@ -243,6 +248,8 @@ class World:
 
     def _disk_latency(self) -> Callable[[], float]:
         random, (least_s, most_s) = self._random("disk"), self.conditions.disk_s
+        if self.conditions.throttled_s:  # Only syncs are throttled.
+            least_s, most_s = FAST_DISK
 
         def latency_s() -> float:
             slow = 10.0 if random.random() < 0.01 else 1.0

@@ -14,7 +14,10 @@ import sys
 import time
 import zlib
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from itertools import count
+from pathlib import Path
 
 import orjson
 
@@ -154,6 +157,20 @@ def _delay_the_network() -> None:
     setattr(Connection, "data_received", delayed)  # noqa: B010
 
 
+def _slow_the_disk() -> None:
+    """No defect: with "0.7 10" in DATA_DIR.slow, each tenth sync takes 0.7 s longer."""
+    control, numbers = Path(os.environ["SERVICE_REGISTRY_DATA_DIR"] + ".slow"), count(1)
+
+    def slowly(sync: Callable[[int], None], descriptor: int) -> None:
+        with suppress(FileNotFoundError):
+            delay_s, each = map(float, control.read_text().split())
+            time.sleep(0 if next(numbers) % each else delay_s)
+        sync(descriptor)
+
+    setattr(files, "_sync", partial(slowly, files._sync))  # noqa: B010
+    setattr(os, "fsync", partial(slowly, os.fsync))  # noqa: B010
+
+
 def _shorten_leases() -> None:
     """Each lease ends after two thirds of its time."""
     at = ExpiryQueue._ends_s
@@ -233,6 +250,7 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "lose-one-write": _lose_one_write,
     "read-without-barrier": _read_without_barrier,
     "delay-the-network": _delay_the_network,
+    "slow-the-disk": _slow_the_disk,
     "shorten-leases": _shorten_leases,
     "break-at-some-reads": _break_at_some_reads,
     "take-the-plain-ttl": _take_the_plain_ttl,

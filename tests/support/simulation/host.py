@@ -87,3 +87,5 @@ class Host:
     make_replica: MakeReplica
     disk_latency_s: Latency
     time_call_costs_s: float = 0.0
+    # What each sync adds to the time of its job, on a throttled disk.
+    sync_s: Latency = lambda: 0.0

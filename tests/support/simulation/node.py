@@ -74,6 +74,7 @@ class SimNode:
         self._workers: tuple[SimWorker, ...] = ()
         self._calls: dict[asyncio.Future[Any], None] = {}
         self._deaths = 0
+        self._sync_time_s = 0.0
         files.on_operation = self._on_operation
 
     # -- lives
@@ -104,6 +105,8 @@ class SimNode:
         workers = tuple(
             SimWorker(loop, self._random, host.disk_latency_s) for _ in range(2)
         )
+        for worker in workers:
+            worker.take_sync_time_s = self._take_sync_time_s
         self._loop, self._links, self._workers = loop, links, workers
         self.disk_has_failed = self._is_retiring = False
         machine = self.machine = self._make_machine(self)
@@ -221,10 +224,16 @@ class SimNode:
 
     # -- what the node does to itself
 
+    def _take_sync_time_s(self) -> float:
+        taken_s, self._sync_time_s = self._sync_time_s, 0.0
+        return taken_s
+
     def _on_operation(self, operation: str) -> None:
         """Crash or fail in the middle of a file operation (the files call this)."""
         if self._loop is None:
             raise Crash
+        if "sync" in operation:
+            self._sync_time_s += self._host.sync_s()
         if self.crash_in is not None:
             self.crash_in -= 1
             if self.crash_in < 0:

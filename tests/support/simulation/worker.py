@@ -32,6 +32,8 @@ class SimWorker:
         self._waiting: deque[tuple[Any, Any, Any]] = deque()
         self._busy = False
         self._stalled_until_s = 0.0
+        # Returns how long the syncs of the job that has just run have taken.
+        self.take_sync_time_s: Latency = lambda: 0.0
         self._idle: asyncio.Future[None] | None = None
 
     def stall(self, seconds: float) -> None:
@@ -79,6 +81,7 @@ class SimWorker:
         except BaseException as error:
             self._loop.call_at(answer_at_s, self._answer, failed, error)
         else:
+            answer_at_s += self.take_sync_time_s()
             self._loop.call_at(answer_at_s, self._answer, done, result)
 
     def _answer(self, callback: Callable[[Any], None], value: object) -> None:

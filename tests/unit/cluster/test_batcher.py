@@ -242,9 +242,20 @@ async def test_an_attempt_without_answer_is_repeated() -> None:
     await pass_s(1.1)
 
     assert to.payloads == [to.payloads[0]] * 2
-    assert to.forgotten == [0]
     to.done(4)
     assert (await future).index == 4
+    assert to.forgotten == [0]
+
+
+@virtually
+async def test_a_slow_attempt_that_is_applied_answers_the_callers() -> None:
+    to = Submissions()
+    future = to.batcher.propose(b"x", 5.0)
+    await pass_s(2.1)
+    to.answers[0](AttemptOutcome.DONE, BatchResult(4, [b""]))
+
+    assert (await future).index == 4
+    assert sorted(to.forgotten) == [1, 2]
 
 
 @virtually

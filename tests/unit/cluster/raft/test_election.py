@@ -23,6 +23,7 @@ class Core:
         self.term = 4
         self.other_voters = {Node(peer) for peer in peers}
         self.is_leader = False
+        self.leader = None
         self.may_campaign = True
         self.election_deadline_s = 0.0
         self.is_asked_to_lead = False
@@ -65,6 +66,7 @@ class Candidate:
             may_vote=lambda: self.may_vote,
             may_campaign=lambda: self.may_campaign,
             leader_age_s=lambda: self.leader_age_s,
+            sync_s=lambda: 0.0,
             election_min_s=ELECTION_MIN_S,
         )
 

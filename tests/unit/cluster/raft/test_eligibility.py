@@ -8,7 +8,7 @@ import pytest
 from cluster.config import Timing
 from cluster.identity import Identity, Standing
 from cluster.raft import library
-from cluster.raft.eligibility import ASK_EVERY_S, DISK_HANGS_S, Eligibility
+from cluster.raft.eligibility import DISK_HANGS_S, Eligibility
 from tests.scenarios.support_hands import Died, HandClock, die
 
 TIMING = Timing()
@@ -36,13 +36,20 @@ class Replica:
         self.core = _some(
             is_leader=True,
             last_index=1,
+            unconfirmed_s=lambda: 0.0,
+            hold_proposals=lambda _: None,
             hand_over_to=self.hand_over_to,
             step_down=self.step_down,
             quorum=_some(
                 heard_s=lambda: self.quorum_heard_s, voters=peers, is_voter=True
             ),
         )
-        writer = _some(busy_s=lambda: self.busy_s, hanging_s=lambda: self.busy_s)
+        writer = _some(
+            busy_s=lambda: self.busy_s,
+            hanging_s=lambda: self.busy_s,
+            expected_s=lambda: 0.0,
+            usual_s=0.0,
+        )
         self.eligibility = Eligibility(
             self.core,
             writer,
@@ -95,7 +102,7 @@ def test_a_stopping_or_full_replica_does_not_campaign_while_there_is_a_leader(
 
 def test_a_stuck_disk_never_campaigns() -> None:
     replica = Replica()
-    replica.busy_s = TIMING.election_max_s + 0.1
+    replica.busy_s = 2 * TIMING.election_max_s + 0.1
     replica.leader_age_s = 100.0
 
     assert not replica.eligibility.may_campaign()
@@ -103,10 +110,10 @@ def test_a_stuck_disk_never_campaigns() -> None:
 
 def test_a_leader_whose_disk_is_stuck_steps_down() -> None:
     replica = Replica()
-    replica.busy_s = TIMING.election_max_s - 0.1
+    replica.busy_s = 2 * TIMING.election_max_s - 0.1
     replica.eligibility.check_disk()
     assert replica.core.is_leader
-    replica.busy_s = TIMING.election_max_s + 0.1
+    replica.busy_s = 2 * TIMING.election_max_s + 0.1
     replica.eligibility.check_disk()
 
     assert not replica.core.is_leader
@@ -154,7 +161,7 @@ def test_it_asks_the_next_one_after_a_while() -> None:
     replica.eligibility.is_stopping = True
     for _ in range(3):
         replica.eligibility.hand_over_if_unfit()
-        replica.clock.advance(ASK_EVERY_S)
+        replica.clock.advance(Timing().election_min_s)
 
     assert replica.asked == ["b", "c", "b"]
 

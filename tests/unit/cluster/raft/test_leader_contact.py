@@ -24,6 +24,7 @@ class Follower:
             term=0,
             applied_index=1,
             applied_term=0,
+            unconfirmed_s=lambda: 0.0,
         )
         self.transport = _some(first_match=(0, 0), last_append_s=None)
         self.leader_contact = LeaderContact(self.core, self.transport, lambda: True)

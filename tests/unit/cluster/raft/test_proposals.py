@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from cluster.batcher import AttemptOutcome
+from cluster.config import ClusterConfig
 from cluster.identity import Standing
 from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
@@ -28,6 +29,8 @@ class Node:
     def __init__(self, standing: Standing = Standing.MEMBER) -> None:
         self.identity = SimpleNamespace(standing=standing)
         self.core = self
+        self.config = ClusterConfig("a", ("a",))
+        self.leader_contact = SimpleNamespace(caught_up=True)
         self.proposed: list[tuple[bytes, Callable[[Any, int], None]]] = []
         self.forgotten: list[Callable[[Any, int], None]] = []
 

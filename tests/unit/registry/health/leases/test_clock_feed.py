@@ -111,3 +111,31 @@ def test_short_time_without_a_leader_is_all_that_is_lost() -> None:
         clock.advance(0.05)
 
     assert 4.7 <= lease_clock.read(clock.now_s()) <= 4.95
+
+
+def _after_commits(*took_s: float) -> tuple[float, float]:
+    """Return lease time as read and as sure, after commits that follow each other."""
+    clock, lease_clock = FakeClock(), LeaseClock()
+    views: list[ClusterView] = []
+    feed = LeaseClockFeed(lease_clock, clock, lambda: views[-1])
+    for index, seconds in enumerate(took_s):
+        done = replace(FOLLOWING, commit_index=index, applied_index=index)
+        views.append(replace(done, last_index=index + 1))
+        for _ in range(round(seconds / 0.05)):
+            clock.advance(0.05)
+            feed.observe()
+    return lease_clock.read(clock.now_s()), lease_clock.sure(clock.now_s())
+
+
+def test_lease_time_runs_on_slow_disks_but_waits_for_proofs_on_their_way() -> None:
+    read_s, sure_s = _after_commits(*[0.7] * 23)
+
+    assert read_s == pytest.approx(20 * 0.7, abs=0.3)
+    assert read_s - sure_s >= 2 * 0.7
+
+
+def test_a_hang_of_slow_disks_does_not_count() -> None:
+    before_s, _ = _after_commits(*[0.7] * 10)
+
+    assert _after_commits(*[0.7] * 10, 20.0)[1] <= before_s - 2 * 0.7 + 0.1
+    assert _after_commits(*[3.0] * 10)[0] <= 0.3
