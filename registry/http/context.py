@@ -15,6 +15,7 @@ from registry.http.access.admission import Admission
 from registry.http.access.audit import Audit
 from registry.http.access.gate import Gate
 from registry.http.access.judged import judge_again
+from registry.http.connections.lifetimes import Lifetimes
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
 from registry.http.connections.turn_queue import Share
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
@@ -85,6 +86,11 @@ class ServerContext(ReplicaContext):
     def watchers(self) -> Watchers:
         """The clients that wait for changes."""
         return Watchers(self.queues[Priority.WATCH])
+
+    @cached_property
+    def lifetimes(self) -> Lifetimes:
+        """Ends old connections."""
+        return Lifetimes(self.view, self.metrics, self.clock.now_s)
 
     @cached_property
     def large_bodies(self) -> LargeBodies:

@@ -16,6 +16,7 @@ from registry.http.app import create_app, refusing_as_problems
 from registry.http.connections.connection import ConnectionSettings
 from registry.http.connections.half_close import HalfClosingTls
 from registry.http.connections.limits import (
+    Connection,
     Connections,
     PendingConnection,
     RefusedConnection,
@@ -154,12 +155,22 @@ class ApiServer:
             observer=context.metrics,
             keep_alive_s=context.keep_alive_s,
             body_follows_s=context.body_follows_s,
-            on_closed=self._connections.remove,
+            on_closed=self._on_closed,
             now_s=context.clock.now_s,
             has_leader=context.registrar.has_leader,
+            last_headers=context.lifetimes.headers,
         )
         make = partial(FastProtocol, settings, self._fast_path)
-        return partial(self._connections.admit, make)
+        return partial(self._connections.admit, lambda: self._on_opened(make()))
+
+    def _on_opened(self, connection: Connection) -> Connection:
+        context = self._context
+        context.lifetimes.connections[connection.end_soon] = context.clock.now_s()
+        return connection
+
+    def _on_closed(self, connection: Connection) -> None:
+        self._context.lifetimes.connections.pop(connection.end_soon, None)
+        self._connections.remove(connection)
 
     async def start(self) -> None:
         """Listen. Raises OSError with the reason as its text."""

@@ -469,6 +469,7 @@ class RegistryNode:
             "overload": context.overload.run,
             "throttling": self._throttling.run,
             "connections": partial(connections.run, context, self.api, xds),
+            "lifetimes": context.lifetimes.run,
             "activity": context.activity.run,
             "callers": self._callers.run,
             "token use": self._token_use.run,

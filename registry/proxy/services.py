@@ -1,6 +1,7 @@
 """The services that a proxy offers, and their lists."""
 
 import asyncio
+import random
 from collections.abc import Sequence
 
 import structlog
@@ -10,6 +11,7 @@ from registry.client.calling.names import UrlName
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.watching.view import View
 from registry.proxy.errors import ProxyError, TokenRefused
+from registry.support.backoff import jittered
 
 # How long the first call to a service waits for the registry.
 LOOK_UP_S = 2.5
@@ -79,7 +81,7 @@ class Services:
         while self.missing:
             for name in list(self.missing):
                 await self._load(name)
-            await asyncio.sleep(LOAD_AGAIN_S)
+            await asyncio.sleep(jittered(LOAD_AGAIN_S, random.random))
 
     async def _check_registry(self) -> None:
         try:

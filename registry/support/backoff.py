@@ -24,3 +24,8 @@ class Backoff:
         """Return the next pause. Jitter takes up to half, so that clients spread."""
         pause_s, self._next_s = self._next_s, min(self._longest_s, 2 * self._next_s)
         return pause_s * (1 + self._random()) / 2
+
+
+def jittered(mean_s: float, random: Callable[[], float]) -> float:
+    """Return a pause between a half and one and a half of ``mean_s``."""
+    return mean_s * (0.5 + random())

@@ -1,6 +1,7 @@
 """Runs a sync until it is stopped: as the process that writes, or as a standby."""
 
 import asyncio
+import random
 import signal
 import time
 from collections import Counter
@@ -10,6 +11,7 @@ import structlog
 
 from registry.client import Refused, RegistryError
 from registry.errors import LinkToItself, SyncHeld
+from registry.support.backoff import jittered
 from registry.sync.errors import UnusableSetting
 from registry.sync.reconciler import Change, Reconciler
 from registry.sync.source import NOT_READ, Source
@@ -77,7 +79,7 @@ class Follower:
                     source.updated.clear()
                     self._log_source()
                     if source.name and not await self._round(group):
-                        await asyncio.sleep(RETRY_S)
+                        await asyncio.sleep(jittered(RETRY_S, random.random))
                         continue
                     await asyncio.sleep(GATHER_S)
                     wait_s = self._reconciler.report_due_s - time.monotonic()

@@ -85,6 +85,7 @@ class Counters:
         self._shed = self._count("registry_requests_shed_total")
         self._refused = self._count("registry_connections_refused_total")
         self._cut_off = self._count("registry_connections_cut_off_total")
+        self._recycled = self._count("registry_connections_recycled_total")
         self._refusals = self._count("registry_refusals_total")
         self._proposals = self._count("registry_proposals_total")
         self._proposal_latencies = self._time("registry_proposal_duration_seconds")
@@ -154,6 +155,10 @@ class Counters:
     def observe_connection_refused(self) -> None:
         """Count one connection closed at once because too many were open."""
         _add(self._refused)
+
+    def observe_recycled(self, cause: str) -> None:
+        """Count one connection that is ended so that its client may go elsewhere."""
+        _add(self._recycled, cause)
 
     def observe_cut_off(self) -> None:
         """Count one connection closed because its client sent or read nothing."""

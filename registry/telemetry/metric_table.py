@@ -179,6 +179,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " too many were open"),
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
             " client sent or read nothing, or to make room for a lighter user"),
+        "registry_connections_recycled_total": (COUNTER, "Connections and xDS streams"
+            " that were ended to spread the clients, for their age or a busy leader's"
+            " load", "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_overloaded_seconds_total": (COUNTER, "Time in which heartbeats had to"
             " wait over 0.5 s for this replica, or it refused connections"),
@@ -470,6 +473,7 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_requests_shed_total": (
         "handshake", "batch", "registration", "lock", "costly",
     ),
+    "registry_connections_recycled_total": ("age", "load"),
     "registry_refusals_total": _codes(RegistryError),
     "registry_proposals_total": (
         "committed", "refused", "withdrawn", OutcomeUnknown.code,

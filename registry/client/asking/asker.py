@@ -24,12 +24,19 @@ import msgspec
 
 from registry.client.asking.addresses import MAX_REPLICAS
 from registry.client.asking.reasons import reason
-from registry.client.asking.replicas import OwnWrites, Replicas, RetryBudget
+from registry.client.asking.replicas import (
+    LONGEST_PAUSE_S,
+    MOVED_S,
+    OwnWrites,
+    Replicas,
+    RetryBudget,
+)
 from registry.client.asking.transport import (
     FAILURES,
     NEVER_SENT,
     ReplicaResponse,
     Transport,
+    is_dropped,
 )
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import (
@@ -144,6 +151,7 @@ class Asker:
                 other = await ask(timeout_s=TRY_S)
                 answer = min(answer, other, key=lambda one: one.age_ms)
         self._log_age(answer.age_ms)
+        self.writes.read(answer.index, now_s())
         return answer
 
     def _log_age(self, age_ms: int) -> None:
@@ -223,14 +231,15 @@ class Asker:
                 answer = await self._exchange(url, "POST", path, body, TRY_S)
                 break
             except FAILURES as error:
-                self.replicas.failed(url, now_s())
+                self.replicas.failed(url, now_s(), is_dropped=is_dropped(error))
                 never_sent = isinstance(error, NEVER_SENT)
-                if not left or not never_sent:
+                next_url, pause_s = self.replicas.choose(now_s())
+                if not left or not never_sent or pause_s > LONGEST_PAUSE_S:
                     raise Unavailable(
                         f"{url}: {self._reason(error, url)}",
                         retry_safe=is_once or never_sent,
                     ) from error
-            url = self.replicas.choose(now_s())[0]
+            url = next_url
         if answer.status in TRY_ANOTHER:
             raise Unavailable(
                 f"{url}: answered {answer.status}",
@@ -262,6 +271,8 @@ class Asker:
                 raise self.unavailable()
             min_index = 0 if read_at is None else max(read_at, self.writes.min_index)
             began_s = now_s()
+            if read_at is not None and began_s < self.replicas.moved_s + MOVED_S:
+                min_index = max(min_index, self.writes.seen_index(began_s))
             answer = await self._try(
                 url,
                 method,
@@ -293,7 +304,7 @@ class Asker:
         is_cut_short: bool,
     ) -> ReplicaResponse | None:
         """Return the response of one replica; None if another one must be tried."""
-        kind, is_busy = _kind(path), False
+        kind, is_busy, has_dropped = _kind(path), False, False
         if url not in self._reasons and len(self._reasons) >= 2 * MAX_REPLICAS:
             # Limit the size of this dict, as the client may learn ever new addresses.
             self._reasons.clear()
@@ -306,6 +317,7 @@ class Asker:
             says_nothing = is_cut_short and isinstance(error, TimeoutError)
             if not says_nothing or url not in self._reasons:
                 self._reasons[url] = self._reason(error, url)
+            has_dropped = is_dropped(error)
         else:
             if answer.status < 300 and method != "GET" and not _is_done(path, answer):
                 # For example, a proxy has responded with its login page.
@@ -319,7 +331,9 @@ class Asker:
                 return answer
             self._reasons[url] = problem.detail or f"answered {answer.status}"
             is_busy = problem.code in BUSY or answer.status == 429
-        self.replicas.failed(url, now_s(), busy_with=kind if is_busy else "")
+        self.replicas.failed(
+            url, now_s(), busy_with=kind if is_busy else "", is_dropped=has_dropped
+        )
         return None
 
     async def _exchange(
@@ -332,7 +346,7 @@ class Asker:
             lambda: looks.append(asyncio.create_task(self.look_ahead(url))),
         )
         try:
-            return await self._transport.exchange(
+            answer = await self._transport.exchange(
                 url, method, path, body, within_s=within_s
             )
         except TimeoutError:
@@ -342,6 +356,11 @@ class Asker:
             timer.cancel()
             for look in looks:
                 look.cancel()
+        if answer.is_last:
+            self.replicas.moved_s = now_s()
+        if answer.is_busy:
+            self.replicas.avoid(url, now_s())
+        return answer
 
     async def look_ahead(self, silent_url: str) -> None:
         """Find out if the next replicas hang, too, so that a retry can skip them."""

@@ -30,7 +30,7 @@ from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
 # The bounds of the pause between two rounds of probes of the replicas' addresses. The
-# shortest pause applies while requests fail.
+# shortest pause applies while requests fail although some address responds.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
 # After a member list has arrived, requests do not ask for another for this long.
@@ -196,10 +196,13 @@ class Learning:
                 has_warned = False
                 _log.warning("A given replica works again")
             await asyncio.sleep(SHORTEST_PAUSE_S)
+            rest_s = random.random() * (LONGEST_PAUSE_S - SHORTEST_PAUSE_S)
             if self._uses_learned:
-                rest_s = random.random() * (LONGEST_PAUSE_S - SHORTEST_PAUSE_S)
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
+            elif given is _Grade.GONE:
+                # In an outage all clients probe, and each probe is a handshake.
+                await asyncio.sleep(min(rest_s, self._replicas.longest_dropped_s))
 
     async def _choose(self) -> _Grade:
         """Probe the addresses, and choose between the configured and the learned ones.

@@ -5,9 +5,9 @@
       +----------------- answers: the pauses start small again ------------+
 
 A client stays with one replica, because an open connection is cheap, and the responses
-of one replica never go back in time. Clients start with different replicas, which
-spreads them. The pauses are random within a range, so that clients that lost a replica
-at the same time do not return at the same time.
+of one replica never go back in time. Each client starts at a random replica, its home,
+and `homing.py` brings it back there. The pauses are random within a range, so that
+clients that lost a replica at the same time do not return at the same time.
 
 An overloaded replica refuses the most expensive kind of request first (``services``,
 ``events``, ``heartbeat`` ...). It is paused for that kind only. A client that held back
@@ -18,6 +18,7 @@ replicas that have timed out are tried last, and a slow request probes the next 
 in advance.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -26,6 +27,9 @@ from registry.support.backoff import Backoff
 FIRST_PAUSE_S = 0.1
 # This is short, because heartbeats must get through soon after a replica has returned.
 LONGEST_PAUSE_S = 1.0
+# The same for a replica that drops new connections, as it may be short of CPU for their
+# handshakes. A client with a short lease pauses less; see ``longest_dropped_s``.
+LONGEST_DROPPED_S = 4.0
 # The bounds of the backoff for an overloaded replica, which more requests would only
 # harm.
 FIRST_BUSY_S = 1.0
@@ -34,6 +38,12 @@ LONGEST_BUSY_S = 15.0
 # others.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
+# For this long, a replica is not the client's home after it said that it is busy, or
+# after the client had to leave it within SETTLING_S of its return.
+AVOIDED_S, SETTLING_S = 600.0, 10.0
+# For this long after a move, reads ask for the newest index that the client has seen.
+# A replica that is further behind is not ready, and gets no clients.
+MOVED_S = 10.0
 
 
 @dataclass(slots=True)
@@ -58,8 +68,21 @@ class Replicas:
         # fail, those learned from the cluster (`learning.py`).
         self.urls = self.given
         self.on_all_failed: Callable[[], None] = lambda: None
+        # Called when the client is no longer settled, and with the URL when it has
+        # settled.
+        self.on_away: Callable[[], None] = lambda: None
+        self.on_settled: Callable[[str], None] = lambda _: None
+        self.longest_dropped_s = LONGEST_DROPPED_S
         self._random = random
-        self._at = int(random() * len(self.urls))
+        # Chooses the home from any list of addresses.
+        self._lot = random()
+        self._at = int(self._lot * len(self.urls))
+        # The replica that has all requests and streams; empty after a failover.
+        self.settled = self.urls[self._at]
+        self._settled_s = -math.inf
+        # When the client last moved although nothing had failed.
+        self.moved_s = -math.inf
+        self._avoided: dict[str, float] = {}
         # The backoffs, by address and kind of request. An empty kind means all
         # requests.
         self._pauses: dict[tuple[str, str], _Pause] = {}
@@ -76,24 +99,52 @@ class Replicas:
         if self._silent:
             turn.sort(key=lambda url: self._silent.get(url, 0.0) > now_s)
         first = min(turn, key=lambda url: self._rank(url, now_s, kind))
-        self._at = self.urls.index(first)
+        if first != self.urls[self._at]:
+            if now_s < self._settled_s + SETTLING_S:
+                self.avoid(self.settled, now_s)
+            self._at, self.settled = self.urls.index(first), ""
+            self.on_away()
         return first, max(0.0, self._until_s(first, kind) - now_s)
 
     def use(self, urls: Sequence[str]) -> None:
         """Choose among these addresses from now on."""
         present, self.urls = self.urls[self._at], tuple(urls)
-        if present in self.urls:
-            self._at = self.urls.index(present)
-        else:
-            self.spread()
+        if present not in self.urls:
+            present, self.settled = self.urls[int(self._lot * len(self.urls))], ""
+        self._at = self.urls.index(present)
+        self.on_away()
         kept = {*self.given, *self.urls}
+        self._avoided = {url: v for url, v in self._avoided.items() if url in kept}
         self._pauses = {key: v for key, v in self._pauses.items() if key[0] in kept}
         self._stale = {url: v for url, v in self._stale.items() if url in kept}
         self._silent = {url: v for url, v in self._silent.items() if url in kept}
 
-    def spread(self) -> None:
-        """Choose a random replica, so that a restarted one gets clients again."""
-        self._at = int(self._random() * len(self.urls))
+    def home(self, now_s: float) -> str:
+        """Return the replica at which the client should be; empty if all are busy."""
+        place, second_lot = divmod(self._lot * len(self.urls), 1)
+        free = [url for url in self.urls if self._avoided.get(url, 0.0) <= now_s]
+        if self.urls[int(place)] in free:
+            return self.urls[int(place)]
+        return free[int(second_lot * len(free))] if free else ""
+
+    def is_settled(self, now_s: float) -> bool:
+        """True if the client is at its home, and that will not change with the time."""
+        return self.settled == self.home(now_s) == self.home(math.inf)
+
+    def settle(self, url: str, now_s: float) -> None:
+        """Move to a replica that has just passed a probe."""
+        if url in self.urls:
+            self._at, self.settled = self.urls.index(url), url
+            self.moved_s = self._settled_s = now_s
+            self._stale.pop(url, None)
+            self.worked(url)
+            self.on_settled(url)
+
+    def avoid(self, url: str, now_s: float) -> None:
+        """Choose another home for a while. This replica is used until that works."""
+        if url in self.urls and len(self.urls) > 1:
+            self._avoided[url] = now_s + AVOIDED_S
+            self.on_away()
 
     def worked(self, url: str, kind: str = "") -> None:
         """Record that a replica answered."""
@@ -124,11 +175,13 @@ class Replicas:
         at = self.urls.index(url)
         return (self.urls * 2)[at + 1 : at + len(self.urls) // 2]
 
-    def failed(self, url: str, now_s: float, *, busy_with: str = "") -> None:
+    def failed(
+        self, url: str, now_s: float, *, busy_with: str = "", is_dropped: bool = False
+    ) -> None:
         """Record that a replica did not respond, or is shedding a kind of request.
 
         Concurrent requests fail together, and count as one failure. An address that is
-        not in use is ignored.
+        not in use is ignored. ``is_dropped``: the replica has broken off a handshake.
         """
         if url not in self.urls:
             return
@@ -138,7 +191,8 @@ class Replicas:
         pause = self._pauses.setdefault((url, busy_with), _Pause(backoff, now_s))
         self._tell_if_all_failed(now_s)
         if now_s >= pause.until_s:
-            pause.until_s = now_s + pause.backoff.next_s()
+            times = self.longest_dropped_s / LONGEST_PAUSE_S if is_dropped else 1
+            pause.until_s = now_s + times * pause.backoff.next_s()
 
     def mark_stale(self, url: str, now_s: float) -> bool:
         """Record that a replica has no leader; return True if another may have one."""
@@ -206,6 +260,17 @@ class OwnWrites:
 
     def __init__(self) -> None:
         self.min_index = 0
+        # The highest index that reads have returned lately, and when they first did.
+        self._seen = 0, -math.inf
+
+    def read(self, index: int, now_s: float) -> None:
+        """Record the index of a read's response."""
+        if index > self.seen_index(now_s):
+            self._seen = index, now_s
+
+    def seen_index(self, now_s: float) -> int:
+        """Return the highest index that this client has read and a replica may lack."""
+        return self._seen[0] if now_s < self._seen[1] + MOVED_S else 0
 
     def wrote(self, index: int, *, before: int) -> None:
         """Record an acknowledged write; ``before`` is ``min_index`` when it began."""
@@ -222,5 +287,5 @@ class OwnWrites:
             self.min_index = index
 
     def forget(self) -> None:
-        """Reset ``min_index``, as the cluster has lost its data and begun again."""
-        self.min_index = 0
+        """Reset the indexes, as the cluster has lost its data and begun again."""
+        self.min_index, self._seen = 0, (0, -math.inf)

@@ -6,24 +6,30 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Protocol, cast
 
 import aiohttp
 import msgspec
 
+from registry.client.asking.addresses import MAX_REPLICAS
 from registry.client.asking.caller import CALLER_HEADER, CallerName, policies_header
 from registry.client.asking.connector import Connector
+from registry.client.asking.homing import Homing
 from registry.client.asking.learning import LEARN_SETTING, Learning, Memory, NotInUse
 from registry.client.asking.replicas import Replicas
+from registry.client.asking.tls_sessions import TlsSessions
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
 from registry.client.switches import is_on
 from registry.support.bounded_map import BoundedMap
-from registry.support.names.member_list import MEMBERS_HEADER
+from registry.support.names.member_list import BUSY_HEADER, MEMBERS_HEADER
 from registry.support.outbound.bounded_body import read_bounded
 
-CONNECT_S = 1.0
+# The timeout of a connect, with its handshake. It doubles with each miss at the same
+# replica: a starved replica would never finish a handshake for impatient clients.
+CONNECT_S, MAX_CONNECT_S = 1.0, 8.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
 # The connection limit for reads, across all replicas. Writes have a separate limit of
 # the same size.
@@ -32,6 +38,9 @@ MAX_CONNECTIONS = 64
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
 _DNS_S = 10
+_READY = "/ready?leader=1"
+# A code in the field ``degraded`` of that response.
+_OVERLOAD = b'"overload"'
 _WARNING_HEADER = "X-Registry-Warning"
 _WARNINGS_FIELD = b'"warnings":'
 # Only this many bytes at the end of a body are searched for warnings, because a
@@ -85,6 +94,11 @@ class ReplicaResponse:
     # The header ``X-Registry-Defaults``: the replica's defaults for the settings that a
     # policy leaves out.
     defaults: str = ""
+    # True if the connection has ended, so the next request may reach another replica
+    # behind the same address.
+    is_last: bool = False
+    # True if the replica asks the client to prefer another one.
+    is_busy: bool = False
 
 
 class Transport(Protocol):
@@ -111,6 +125,8 @@ class HttpTransport:
         caller: CallerName | None = None,
     ) -> None:
         self._tls: ssl.SSLContext | bool = True if tls is None else tls
+        self._tls_sessions = TlsSessions(self._tls)
+        self._connect_s = BoundedMap[str, float](2 * MAX_REPLICAS)
         self._authorization = authorization
         self._headers = {"Accept": "application/json", **(headers or {})}
         is_named = CALLER_HEADER.lower() in map(str.lower, self._headers)
@@ -121,6 +137,7 @@ class HttpTransport:
         self._is_closed = False
         self._warnings = WarningLog()
         self._learning: Learning | None = None
+        self._homing: Homing | None = None
         # True if TLS verifies the host name of a learned address.
         self._verifies = False
         self._streams: dict[aiohttp.ClientResponse, str] = {}
@@ -128,8 +145,10 @@ class HttpTransport:
     def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
         """Learn the addresses of other replicas, unless that could leak a secret.
 
-        Raises ValueError for a wrong setting.
+        Also bring the client back to its home replica after failures. Raises ValueError
+        for a wrong setting.
         """
+        self._homing = Homing(replicas, partial(self._is_fit, replicas))
         has_tls = any(url.lower().startswith("https:") for url in replicas.given)
         tls, authorization = self._tls, self._authorization
         self._verifies = has_tls and (isinstance(tls, bool) or tls.check_hostname)
@@ -169,12 +188,16 @@ class HttpTransport:
                 data=data,
                 headers=self._headers_to(url) | headers,
                 allow_redirects=False,
-                timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
+                ssl=self._tls_sessions.context_for(url),
+                timeout=aiohttp.ClientTimeout(
+                    total=within_s, sock_connect=self._connect_s.get(url, CONNECT_S)
+                ),
             ) as response:
                 content = await read_body(response)
-        except FAILURES:
-            self._on_failure(url)
+        except FAILURES as error:
+            self._on_failure(url, error)
             raise
+        self._connect_s.pop(url, None)
         self._warnings.note(method, path, response.headers, content)
         self.heard_members(url, response.headers.get(MEMBERS_HEADER, ""))
         return ReplicaResponse(
@@ -187,6 +210,8 @@ class HttpTransport:
             has_routing="X-Registry-Policy" in response.headers
             or "X-Registry-Hidden" in response.headers,
             defaults=response.headers.get("X-Registry-Defaults", ""),
+            is_last=response.headers.get("Connection") == "close",
+            is_busy=BUSY_HEADER in response.headers,
         )
 
     @asynccontextmanager
@@ -204,18 +229,22 @@ class HttpTransport:
                     **headers,
                 },
                 allow_redirects=False,
+                ssl=self._tls_sessions.context_for(url),
                 timeout=aiohttp.ClientTimeout(
-                    total=None, sock_connect=CONNECT_S, sock_read=silence_s
+                    total=None,
+                    sock_connect=self._connect_s.get(url, CONNECT_S),
+                    sock_read=silence_s,
                 ),
             ) as response:
+                self._connect_s.pop(url, None)
                 self._warnings.note("GET", path, response.headers)
                 self._streams[response] = url
                 # The client may have stopped using this replica while the stream was
                 # being opened. If so, close the stream now.
                 self._end_streams()
                 yield response
-        except aiohttp.ClientError:
-            self._on_failure(url)
+        except aiohttp.ClientError as error:
+            self._on_failure(url, error)
             raise
         finally:
             if response is not None:
@@ -224,8 +253,9 @@ class HttpTransport:
     async def close(self) -> None:
         """See Transport."""
         self._is_closed = True
-        if self._learning is not None:
-            await self._learning.close()
+        for background in (self._homing, self._learning):
+            if background is not None:
+                await background.close()
         while self._sessions:
             _, session = self._sessions.popitem()
             connector = cast(Connector, session.connector)
@@ -249,9 +279,10 @@ class HttpTransport:
         is_given = self._learning is not None and self._learning.is_given(url)
         try:
             async with self._session("streams").get(
-                f"{url}/ready?leader=1",
+                url + _READY,
                 headers=(self._headers if is_given else {}) | {MEMBERS_HEADER: "0"},
                 allow_redirects=False,
+                ssl=self._tls_sessions.context_for(url),
                 timeout=aiohttp.ClientTimeout(total=CONNECT_S),
             ) as response:
                 await read_body(response)
@@ -259,7 +290,22 @@ class HttpTransport:
             return 0, ""
         return response.status, response.headers.get(MEMBERS_HEADER, "")
 
-    def _on_failure(self, url: str) -> None:
+    async def _is_fit(self, replicas: Replicas, url: str) -> bool:
+        """Tell if a replica responds quickly, has a leader, and is current and idle."""
+        try:
+            ready = await self.exchange(url, "GET", _READY, None, within_s=CONNECT_S)
+        except (*FAILURES, ClientClosed):
+            return False
+        if ready.is_busy:
+            replicas.avoid(url, asyncio.get_running_loop().time())
+        has_trouble = ready.age_ms or ready.is_busy or _OVERLOAD in ready.body
+        return ready.status == 200 and not has_trouble
+
+    def _on_failure(self, url: str, error: Exception) -> None:
+        if isinstance(error, aiohttp.ConnectionTimeoutError):
+            missed_s = self._connect_s.get(url, CONNECT_S)
+            self._connect_s.put(url, min(MAX_CONNECT_S, 2 * missed_s))
+        self._tls_sessions.failed(url, error)
         if self._learning is not None:
             self._learning.lost(url)
 
@@ -295,6 +341,11 @@ class HttpTransport:
                 cookie_jar=aiohttp.DummyCookieJar(),
             )
         return session
+
+
+def is_dropped(error: BaseException) -> bool:
+    """True if the replica took a connection, and ended it during the handshake."""
+    return isinstance(getattr(error, "os_error", None), ConnectionResetError)
 
 
 def _purpose(method: str, path: str) -> str:

@@ -21,6 +21,7 @@ import msgspec
 from registry.client.asking.asker import Asker, decoded, now_s
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.locking.lock import steady_s
+from registry.support.backoff import jittered
 
 # The most blocking reads that one client keeps open to watch the locks that it holds.
 # The locks that it waits for have a separate limit of the same size.
@@ -117,7 +118,8 @@ class LockRequests:
 
         hedge_s = min(MAX_HEDGE_S, max(MIN_HEDGE_S, ttl_s * HEDGE_SHARE))
         replicas = self._asker.replicas
-        first_url = first_url or replicas.choose(now_s())[0]
+        if not first_url or now_s() < replicas.moved_s + ttl_s:
+            first_url = replicas.choose(now_s())[0]
         tries: set[asyncio.Task[LockResponse | RegistryError]] = set()
         turns = itertools.count()
         try:
@@ -139,7 +141,7 @@ class LockRequests:
                     failure = str(result)
                 on_failure(failure)
                 if turn + 1 >= len(urls):  # All have been tried, so slow down.
-                    await asyncio.sleep(began_s + hedge_s / 2 - now_s())
+                    await pause(began_s + hedge_s / 2 - now_s())
         finally:
             for one in tries:
                 one.cancel()
@@ -210,4 +212,4 @@ def is_not_held(error: RegistryError) -> bool:
 
 async def pause(mean_s: float = PAUSE_S) -> None:
     """Sleep for a random time, so that contenders do not ask at the same moment."""
-    await asyncio.sleep(mean_s * (0.5 + random.random()))
+    await asyncio.sleep(jittered(mean_s, random.random))

@@ -58,8 +58,9 @@ LEAVE_S = 3.0
 # deregistration. The time counts towards LEAVE_S.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
-# Timeout of a heartbeat during an outage, so that its end is noticed soon.
-PROBE_S = 1.0
+# During an outage, a heartbeat's timeout is this share of its interval, but at least
+# PROBE_S. A starved replica needs that long, and the lease still allows a second try.
+PROBE_S, PATIENT_SHARE = 1.0, 0.6
 # A heartbeat is due after this share of the TTL. ``Renewal`` explains the jitter, the
 # early first heartbeat and the pauses after failures.
 SHARE = 1 / 3
@@ -167,6 +168,8 @@ class Renewal:
         self._random = random
         longest_s = min(MAX_PAUSE_S, self.interval_s)
         self._backoff = Backoff(FIRST_PAUSE_S, longest_s, random)
+        # The longest that a try or a pause may take during an outage.
+        self.patience_s = max(PROBE_S, self.interval_s * PATIENT_SHARE)
 
     def acknowledged(self, sent_s: float) -> float:
         """Return when the next heartbeat is due, by the clock of ``sent_s``."""
@@ -224,6 +227,9 @@ class Keeper:
         self.drain_s = drain_s
         self._drain = drain
         self._renewal = Renewal(claim.ttl_seconds or 0.0, random.random)
+        asker.replicas.longest_dropped_s = min(
+            asker.replicas.longest_dropped_s, self._renewal.patience_s
+        )
         self._report: dict[str, str] | None = None
         # The last report of each check, and the ids of those that are still to be sent.
         self._checks: dict[str, dict[str, str]] = {}
@@ -424,7 +430,7 @@ class Keeper:
         sent_s = now_s()
         timeout_s = max(MIN_TRY_S, self._renewal.interval_s)
         if self._status is not RegistrationStatus.REGISTERED:
-            timeout_s = min(timeout_s, PROBE_S)
+            timeout_s = min(timeout_s, self._renewal.patience_s)
         is_known = self._status is not RegistrationStatus.REGISTERING
         if is_known and await self._renew_in_place(timeout_s):
             self._on_acknowledged(sent_s)

@@ -28,7 +28,7 @@ import msgspec
 from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
 from registry.client.asking.caller import FOLLOWS_POLICIES, unnoted
 from registry.client.asking.reasons import reason
-from registry.client.asking.transport import FAILURES, HttpTransport
+from registry.client.asking.transport import FAILURES, HttpTransport, is_dropped
 from registry.client.background import in_background
 from registry.client.errors import ClientClosed, Refused, problem_of
 from registry.client.listing import Listing, listed_in
@@ -39,6 +39,7 @@ from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import GENTLE_READS_PER_S, Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
+from registry.support.names.member_list import BUSY_HEADER
 from registry.support.names.remote_names import is_remote
 
 # A stream counts as broken after this long without data. A working replica sends
@@ -164,6 +165,7 @@ class Feed:
         self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
+        asker.replicas.on_settled = self._move_to
 
     def add(
         self, name: str, first: Listing | SavedList, *, is_cache: bool = False
@@ -297,6 +299,10 @@ class Feed:
         """Make the task connect again."""
         if self._span is not None and not self._span.expired():
             self._span.reschedule(now_s())
+
+    def _move_to(self, url: str) -> None:
+        if url != self._url:
+            self._end_stream()
 
     # -- the task
 
@@ -490,6 +496,8 @@ class Feed:
         """Raise unless the response is a stream of events."""
         if response.status == 200 and response.content_type == _STREAM:
             self._asker.replicas.worked(url, KIND)
+            if BUSY_HEADER in response.headers:
+                self._asker.replicas.avoid(url, now_s())
             self._refused_s, self._is_gentle, self._denied_s = None, False, 0.0
             return
         if response.status == 200 or response.status in _NO_SUCH_PATH:
@@ -524,9 +532,7 @@ class Feed:
             self._transport.heard_members(url, event.decoded(_Notice).members)
             return True
         if event.kind == "end":
-            if event.decoded(_Notice).reason == "expired":
-                replicas.spread()
-            else:
+            if event.decoded(_Notice).reason != "expired":
                 replicas.failed(url, now_s())
             return False
         cluster = self._mirror.cluster
@@ -549,7 +555,9 @@ class Feed:
     def _on_lost(self, url: str, error: Exception) -> None:
         _log.debug("Lost the events of %s: %s", url, reason(error))
         busy_with = KIND if isinstance(error, Busy) else ""
-        self._asker.replicas.failed(url, now_s(), busy_with=busy_with)
+        self._asker.replicas.failed(
+            url, now_s(), busy_with=busy_with, is_dropped=is_dropped(error)
+        )
         self._freshness.lost()
 
     # -- lists

@@ -2,8 +2,8 @@
 
 Bytes that are no valid HTTP are answered with a problem document, too.
 
-When the replica stops, the next answer of a connection says ``Connection: close``. So
-the client sends nothing more on it, and no request is lost.
+When the replica stops, or a connection is old, its next answer says ``Connection:
+close``. So the client sends nothing more on it, and no request is lost.
 """
 
 import asyncio
@@ -74,6 +74,8 @@ class ConnectionSettings:
     now_s: Callable[[], float]
     has_leader: Callable[[], bool]
     body_follows_s: float
+    # More headers for the response that ends a connection.
+    last_headers: Callable[[], dict[str, str]] = dict
 
 
 class ConnectionListener(Protocol):
@@ -314,6 +316,7 @@ class ApiProtocol(RequestHandler):
         has_whole_body = request.content.is_eof()
         if not resp.prepared and not self._has_more(has_whole_body=has_whole_body):
             resp.force_close()
+            resp.headers.update(self._settings.last_headers())
             if request.version < (1, 1):  # There aiohttp leaves it out.
                 resp.headers["Connection"] = "close"
         finished = await super().finish_response(request, resp, start_time)

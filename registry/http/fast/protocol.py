@@ -201,7 +201,10 @@ class FastProtocol(Connection):
         self.abandon, transport = None, self.transport
         self._queue.room -= 1 + len(data) // SENT_BYTES
         self._answered_s = self._loop.time()
-        is_last = sent.head.closes or (self._is_ending and not self._has_more())
+        # The end of a stream has no ``data``: its headers have announced no close.
+        is_last = sent.head.closes or (
+            self._is_ending and bool(data) and not self._has_more()
+        )
         if transport.is_closing():
             return  # ``connection_lost`` continues.
         transport.write(encoding.last(data) if is_last else data)

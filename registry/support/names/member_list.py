@@ -12,6 +12,8 @@ import zlib
 from collections.abc import Iterable
 
 MEMBERS_HEADER = "X-Registry-Members"
+# With this header, a replica asks a client to prefer another member.
+BUSY_HEADER = "X-Registry-Busy"
 
 
 def member_list(cluster_id: str, urls: Iterable[str]) -> str:

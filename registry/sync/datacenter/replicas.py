@@ -16,6 +16,7 @@ from registry.client.asking.addresses import path_of
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.asking.connector import Connector
 from registry.client.asking.reasons import NOT_A_REGISTRY, UNKNOWN_AUTHORITY, reason
+from registry.client.asking.tls_sessions import TlsSessions
 from registry.client.asking.transport import FAILURES, IDLE_S, read_body
 from registry.client.authorities import trusting
 from registry.client.credentials import file_name, header_from, shown_name
@@ -75,6 +76,7 @@ class Replicas:
         self._services = tuple(services)
         self._token_file = token_file
         self._tls = _tls(ca_file) if "https" in schemes else True
+        self._tls_sessions = TlsSessions(self._tls)
         try:
             self._token = header_from(token_file, TOKEN_OPTION) if token_file else {}
         except ValueError as error:
@@ -142,10 +144,14 @@ class Replicas:
         )
         try:
             async with self._session.get(
-                url + path, headers=_HEADERS | self._token, allow_redirects=False
+                url + path,
+                headers=_HEADERS | self._token,
+                allow_redirects=False,
+                ssl=self._tls_sessions.context_for(url),
             ) as response:
                 status, body = response.status, await read_body(response)
         except FAILURES as error:
+            self._tls_sessions.failed(url, error)
             raise Unreadable(_reason(error, url)) from None
         if status != HTTPStatus.OK:
             raise _refusal(status, body)

@@ -15,12 +15,14 @@
 """
 
 import asyncio
+import random
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from registry.model import HELD_BACK_MARK
 from registry.state.catalog import limits
+from registry.support.backoff import jittered
 from registry.support.names.leader_tag import without_leader_tag
 from registry.support.names.prefix_patterns import matches
 from registry.support.names.remote_names import (
@@ -110,7 +112,7 @@ class DatacenterSource(Source):
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_the_time())
                 while True:
-                    await asyncio.sleep(await self.read())
+                    await asyncio.sleep(jittered(await self.read(), random.random))
         finally:
             await self._replicas.close()
 

@@ -68,6 +68,7 @@ class OtherInstances:
             try:
                 await self._stream(target, url)
                 cause = ""
+                replicas.settle(target.asker.replicas.settled, now_s())
             except (*FAILURES, Garbage, RegistryError) as error:
                 replicas.failed(url, now_s())
                 cause = reason(error, url)

@@ -103,9 +103,12 @@ class Service(Background):
 
     def __init__(self, cluster):
         super().__init__("service")
-        self._ports = cycle([urlsplit(one.url).port for one in cluster])
+        self.use(cluster)
         self._listener = socket.create_server((LOOPBACK, 0), backlog=512)
         self.url = f"https://localhost:{self._listener.getsockname()[1]}"
+
+    def use(self, replicas):
+        self._ports = cycle([urlsplit(one.url).port for one in replicas])
 
     def run(self):
         with selectors.DefaultSelector() as selector, ExitStack() as sockets:

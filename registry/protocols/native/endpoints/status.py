@@ -15,7 +15,7 @@ from msgspec import UNSET
 from registry.errors import DiskFailed, InvalidField, NoLeader, NotCaughtUp, Stopping
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN, OPEN
-from registry.http.answers import struct_response
+from registry.http.answers import AGE_HEADER, struct_response
 from registry.http.guard import may
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
@@ -23,7 +23,7 @@ from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.cluster import cluster_answer
-from registry.replication.readiness import DISK_FAILED, degraded, unready
+from registry.replication.readiness import DISK_FAILED, answer_age_ms, degraded, unready
 from registry.support.names.addresses import canonical_host
 from registry.telemetry import logs
 from registry.telemetry.activity import EVERY_S, Sample
@@ -96,7 +96,12 @@ class StatusApi(Endpoints):
         refusal = unready(view, leader_required=needs_leader)
         if refusal is not None:
             raise refusal
-        return struct_response(Ready("ready", self._degraded(view) or UNSET))
+        response = struct_response(Ready("ready", self._degraded(view) or UNSET))
+        # The library moves only to a replica that sends neither header.
+        response.headers.update(self._context.lifetimes.headers())
+        if age_ms := answer_age_ms(view):
+            response.headers[AGE_HEADER] = str(age_ms)
+        return response
 
     @Endpoint(
         "GET /cluster",

@@ -247,6 +247,7 @@ class EventsApi(Endpoints):
             "X-Accel-Buffering": "no",  # or nginx would delay events
             NODE_HEADER: self._context.node_id,
             **self._defaults,
+            **self._context.lifetimes.headers(),
         }
 
 

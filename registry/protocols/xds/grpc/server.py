@@ -13,6 +13,7 @@ import structlog
 from registry.config.settings import Address
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.access.certificates import Certificates, Pem
+from registry.http.connections.lifetimes import MAX_AGE_S
 from registry.http.request import ConnectionPeer
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
@@ -37,6 +38,9 @@ OPTIONS = {
     "grpc.server_handshake_timeout_ms": 10_000,
     # A refused client must not keep its connection. gRPC waits once or twice as long.
     "grpc.max_connection_idle_ms": int(1_000 * LINGERS_S / 2),
+    # Open streams go on, but the next one needs a new connection, which a load balancer
+    # may give to another replica. gRPC varies this time by a tenth.
+    "grpc.max_connection_age_ms": int(1_000 * MAX_AGE_S * 0.8),
     # After a restart all clients come at once. By default 1,000 of them may wait.
     "grpc.server.max_pending_requests": MAX_CALLS,
     "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,

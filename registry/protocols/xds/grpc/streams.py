@@ -23,6 +23,7 @@ from registry.wire.limits import LimitUse
 # The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
+_OLD = "streams end after about ten minutes, to spread the clients; connect again"
 
 
 class Served(Protocol):
@@ -144,6 +145,15 @@ class Streams(OpenStreams[Stream]):
 
     def _new(self, call: Call, wire: Wire) -> Stream:
         return Stream(self._shared, call, wire, self._claim)
+
+    async def _run(self, stream: Stream, call: Call) -> None:
+        context = self._shared.context
+        end = partial(self._end, stream, Stopping(_OLD))
+        context.lifetimes.xds_streams[end] = context.clock.now_s()
+        try:
+            await super()._run(stream, call)
+        finally:
+            context.lifetimes.xds_streams.pop(end, None)
 
     def changed(self, services: set[str] | None) -> None:
         """Note the services whose resources may have changed; None: all."""

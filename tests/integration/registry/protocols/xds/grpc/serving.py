@@ -64,6 +64,7 @@ async def serving(
         # The HTTP port stays open, so that tests can register there.
         own = replace(context, gate=gate or Gate())
         own.gate.follow(own)
+        vars(own)["lifetimes"] = context.lifetimes
         return XdsFrontend(own, Bounds(check_every_s=0.01, **bounds), max_connections)
 
     async def run() -> None:

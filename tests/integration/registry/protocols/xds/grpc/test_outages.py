@@ -7,6 +7,8 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
+from registry.http.connections import lifetimes
+from registry.protocols.xds.grpc import server
 from registry.protocols.xds.resources import ResourceType
 from tests.integration.registry.protocols.xds.grpc.serving import Served, serving
 from tests.support.api.harness import LOOPBACK
@@ -20,6 +22,28 @@ variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "del
 def is_open(xds: Served) -> bool:
     with socket.socket() as trial:
         return trial.connect_ex((LOOPBACK, xds.frontend.port)) == 0
+
+
+async def test_old_stream_ends_and_the_next_one_has_a_new_connection(monkeypatch):
+    monkeypatch.setattr(lifetimes, "MAX_AGE_S", 0)
+    monkeypatch.setitem(server.OPTIONS, "grpc.max_connection_age_ms", 200)
+    async with serving() as xds:
+        await xds.cases.register("shop", 80)
+        stream, connections = xds.stream(), xds.frontend.pool.connections
+        await stream.ask(ResourceType.ENDPOINTS, "shop")
+        await stream.take()
+        first = connections.sample(connections.heaviest(), 1)
+        await xds.channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
+        await xds.cases.register("shop", 81)
+        assert ports_of(await stream.take()) == {"shop": [80, 81]}
+
+        xds.api.context.lifetimes.check()
+
+        assert (await stream.end())[0] == "UNAVAILABLE"
+        again = xds.stream()
+        await again.ask(ResourceType.ENDPOINTS, "shop")
+        await again.take()
+        assert connections.sample(connections.heaviest(), 1) != first
 
 
 async def test_client_leaves_a_replica_that_is_cut_off() -> None:

@@ -1,0 +1,84 @@
+"""Ends old connections, so that their clients spread over the replicas.
+
+A load balancer chooses a replica only for a new connection. So after a rolling restart,
+the replica that restarted last would get no clients back.
+
+Each second, a replica ends its oldest connections, and a busy leader ends younger ones,
+too. A connection ends after its next response, which says ``Connection: close``. So no
+request fails. Only a few connections end each second, because each costs a handshake:
+a crowd that came together does not come back together.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from itertools import islice
+from math import ceil
+
+from registry.ports import ClusterView
+from registry.support.names.member_list import BUSY_HEADER
+from registry.telemetry.counters import Counters
+
+CHECK_EVERY_S = 1.0
+# Connections that are older than MAX_AGE_S end, but only this share of all connections
+# in one check. So most of a crowd has moved after ten minutes.
+MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
+# A busy leader ends so many more in one check, if they are older than BUSY_AGE_S. These
+# bounds keep the cost low if the clients cannot go elsewhere.
+BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
+# A replica is busy while its event loop uses this share of a core, on a moving average.
+# The weight of the newest check is small, so that a start or a burst does not count.
+BUSY_CORES, NEWEST_WEIGHT = 0.7, 1 / 20
+
+# For each connection, the function that ends it, and when it was opened. Oldest first.
+Opened = dict[Callable[[], None], float]
+
+
+class Lifetimes:
+    """The owner of a connection adds it to a table here, and removes it at its end."""
+
+    def __init__(
+        self,
+        view: Callable[[], ClusterView],
+        counters: Counters,
+        now_s: Callable[[], float],
+        cpu_s: Callable[[], float] = time.thread_time,
+    ) -> None:
+        self._view, self._counters = view, counters
+        self._now_s, self._cpu_s = now_s, cpu_s
+        self.connections: Opened = {}
+        # These end only for their age, as a new stream gets all resources again.
+        self.xds_streams: Opened = {}
+        self._checked = now_s(), cpu_s()
+        self._cores = 0.0
+
+    def headers(self) -> dict[str, str]:
+        """Return the header that asks the library to prefer another replica, if any."""
+        return {BUSY_HEADER: "1"} if self._cores >= BUSY_CORES else {}
+
+    async def run(self) -> None:
+        """Check regularly, until cancelled."""
+        while True:
+            await asyncio.sleep(CHECK_EVERY_S)
+            self.check()
+
+    def check(self) -> None:
+        """Measure the load, and end the connections that are due."""
+        before, self._checked = self._checked, (self._now_s(), self._cpu_s())
+        cores = (self._checked[1] - before[1]) / (self._checked[0] - before[0])
+        self._cores += NEWEST_WEIGHT * (cores - self._cores)
+        view = self._view()
+        # Without a leader, clients have trouble enough.
+        if len(view.members) < 2 or view.leader is None:
+            return
+        for opened in (self.connections, self.xds_streams):
+            self._end(opened, MAX_AGE_S, ceil(len(opened) * AGED_SHARE), "age")
+        if self._cores >= BUSY_CORES and view.leader == view.node_id:
+            self._end(self.connections, BUSY_AGE_S, SHED_AT_ONCE, "load")
+
+    def _end(self, opened: Opened, age_s: float, at_most: int, cause: str) -> None:
+        for end, opened_s in list(islice(opened.items(), at_most)):
+            if self._now_s() - opened_s >= age_s:
+                del opened[end]
+                end()
+                self._counters.observe_recycled(cause)
