@@ -90,7 +90,7 @@ class ServerContext(ReplicaContext):
     @cached_property
     def lifetimes(self) -> Lifetimes:
         """Ends old connections."""
-        return Lifetimes(self.view, self.metrics, self.clock.now_s)
+        return Lifetimes(self.view, self.metrics, self.overload, self.clock.now_s)
 
     @cached_property
     def large_bodies(self) -> LargeBodies:

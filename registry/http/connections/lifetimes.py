@@ -15,6 +15,7 @@ from collections.abc import Callable
 from itertools import islice
 from math import ceil
 
+from registry.limits.overload import Overload
 from registry.ports import ClusterView
 from registry.support.names.member_list import BUSY_HEADER
 from registry.telemetry.counters import Counters
@@ -41,10 +42,11 @@ class Lifetimes:
         self,
         view: Callable[[], ClusterView],
         counters: Counters,
+        overload: Overload,
         now_s: Callable[[], float],
         cpu_s: Callable[[], float] = time.thread_time,
     ) -> None:
-        self._view, self._counters = view, counters
+        self._view, self._counters, self._overload = view, counters, overload
         self._now_s, self._cpu_s = now_s, cpu_s
         self.connections: Opened = {}
         # These end only for their age, as a new stream gets all resources again.
@@ -68,8 +70,8 @@ class Lifetimes:
         cores = (self._checked[1] - before[1]) / (self._checked[0] - before[0])
         self._cores += NEWEST_WEIGHT * (cores - self._cores)
         view = self._view()
-        # Without a leader, clients have trouble enough.
-        if len(view.members) < 2 or view.leader is None:
+        # New handshakes would make an overload or an election worse.
+        if len(view.members) < 2 or view.leader is None or self._overload.is_present:
             return
         for opened in (self.connections, self.xds_streams):
             self._end(opened, MAX_AGE_S, ceil(len(opened) * AGED_SHARE), "age")

@@ -7,6 +7,7 @@ import pytest
 
 from bench.fakes.consensus import LEADING
 from registry.http.connections.lifetimes import Lifetimes
+from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
 
 
@@ -15,9 +16,14 @@ class Replica:
 
     def __init__(self, connections=1_200, **view):
         self.view, self.counters = replace(LEADING, **view), Counters()
+        self.overload = Overload()
         self.now_s = self.cpu_s = 0.0
         self.lifetimes = Lifetimes(
-            lambda: self.view, self.counters, lambda: self.now_s, lambda: self.cpu_s
+            lambda: self.view,
+            self.counters,
+            self.overload,
+            lambda: self.now_s,
+            lambda: self.cpu_s,
         )
         self.ended = []
         for number in range(connections):
@@ -59,6 +65,15 @@ def test_busy_leader_sheds_clients_until_it_is_no_longer_busy():
 
     replica.run(10, cores=0.4)
     assert (replica.run(100, cores=0.4), replica.lifetimes.headers()) == (0, {})
+
+
+def test_overloaded_replica_ends_no_connection_and_catches_up_slowly():
+    replica = Replica()
+    replica.overload.is_present = True
+    assert replica.run(900, cores=1) == 0
+
+    replica.overload.is_present = False
+    assert 0 < replica.run(1) <= 35
 
 
 def test_burst_of_work_sheds_no_client():
