@@ -89,6 +89,7 @@ func (p *plan) talk(conn net.Conn, request []byte, until time.Time, answered fun
 }
 
 // followGRPC reads frames of HTTP/2. Like Envoy, it waits for ever once it is connected.
+// It acknowledges no response, so a replica ends the stream after a minute.
 func followGRPC(conn net.Conn, reader *bufio.Reader, answered func()) error {
 	const data, headers, reset, settings, ping, ack, endStream = 0, 1, 3, 4, 6, 1, 1
 	conn.SetDeadline(time.Time{})

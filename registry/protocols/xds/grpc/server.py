@@ -44,6 +44,8 @@ OPTIONS = {
     # After a restart all clients come at once. By default 1,000 of them may wait.
     "grpc.server.max_pending_requests": MAX_CALLS,
     "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,
+    # By default they are cancelled after 30 s, and each costs another handshake.
+    "grpc.server_max_unrequested_time_in_server": 300,
     # Finds clients that have vanished.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,
