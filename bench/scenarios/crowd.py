@@ -221,7 +221,8 @@ def _ours(own: Setting, row: Row, stack: ExitStack) -> Servers:
     )
     client = NativeClient(token, TTL_S if row.kind == "request" else 3_600)
     names = [f"shop-{n % SERVICES}" for n in range(row.clients)]
-    answers = ask_all(urls, [client.register(n, host(i)) for i, n in enumerate(names)])
+    registrations = [client.register(name, host(n)) for n, name in enumerate(names)]
+    answers = ask_all(urls, registrations, at_once=256)
     requests = [client.heartbeat("", "", answer) for answer in answers]
     if row.kind == "stream":
         requests = [client.request("GET", f"/events?service={n}") for n in names]
@@ -237,13 +238,16 @@ def _ours(own: Setting, row: Row, stack: ExitStack) -> Servers:
         lines = (one for r in cluster for one in r.logged("Lease expired"))
         return sum(1 for _ in lines)
 
+    # On a slow machine, some have expired while the others registered.
+    before = expired()
+
     return Servers(
         [f"{scheme}://{LOOPBACK}:{port}" for port in xds] or urls,
         requests,
         [f"{url}/ready" for url in urls],
         lambda: [replica.kill() for replica in cluster],
         start,
-        expired,
+        lambda: expired() - before,
     )
 
 

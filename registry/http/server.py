@@ -13,6 +13,7 @@ import structlog
 from aiohttp import web
 
 from registry.http.app import create_app, refusing_as_problems
+from registry.http.connections.backlog import USUAL_LENGTH, Backlog
 from registry.http.connections.connection import ConnectionSettings
 from registry.http.connections.half_close import HalfClosingTls
 from registry.http.connections.limits import (
@@ -39,7 +40,6 @@ from registry.http.watchers import WATCHERS_SHARE
 from registry.support.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
-BACKLOG = 1024
 # The kernel's buffer of a connection; Linux doubles it. The first read takes all of it,
 # before any handler can refuse a body, and thousands may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
@@ -120,6 +120,7 @@ class ApiServer:
             self._fast_path.queue.waited_s,
             context.queues[Priority.FIRST].waited_s,
         ]
+        self._backlog = Backlog(context.overload, context.clock.now_s)
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
         # Listeners on further descriptors of the same sockets.
@@ -188,10 +189,14 @@ class ApiServer:
         sweep = context.watchers.follow_tokens(context.gate, lane)
         self._sweep = asyncio.create_task(sweep)
 
-    async def _listen(self, admit: Callable[[], asyncio.BaseProtocol]) -> None:
+    async def _listen(self, make: Callable[[], asyncio.BaseProtocol]) -> None:
+        def admit() -> asyncio.BaseProtocol:
+            self._backlog.accepted += 1
+            return make()
+
         loop = asyncio.get_running_loop()
         first = self._listener = await loop.create_server(
-            admit, self._host, self._port, backlog=BACKLOG
+            admit, self._host, self._port, backlog=USUAL_LENGTH
         )
         sockets = list(first.sockets)
         if self._host.strip("[]") == "::":
@@ -201,8 +206,9 @@ class ApiServer:
             listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVED_BYTES)
         for listening in sockets * (ACCEPTED_AT_ONCE - 1):
             again = socket.socket(fileno=os.dup(listening.fileno()))
-            beside = await loop.create_server(admit, sock=again, backlog=BACKLOG)
+            beside = await loop.create_server(admit, sock=again, backlog=USUAL_LENGTH)
             self._more_listeners.append(beside)
+            self._backlog.listeners.append(again)
 
     async def _listen_by_ipv4(
         self, admit: Callable[[], asyncio.BaseProtocol]
@@ -213,7 +219,7 @@ class ApiServer:
         """
         try:
             server = await asyncio.get_running_loop().create_server(
-                admit, "0.0.0.0", self.port, backlog=BACKLOG
+                admit, "0.0.0.0", self.port, backlog=USUAL_LENGTH
             )
         except OSError as error:
             # Another program may have this port there.
@@ -236,6 +242,7 @@ class ApiServer:
         next. If the listener is closed in between, nothing closes that socket.
         """
         loop = asyncio.get_running_loop()
+        self._backlog.listeners.clear()
         for listener in (self._listener, self._admin_listener, *self._more_listeners):
             if listener is None:
                 continue

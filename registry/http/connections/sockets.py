@@ -16,6 +16,8 @@ LINGER_S = 2.0
 _BYTES_ACKED = slice(120, 128)
 # The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
+# The same for tcpi_unacked. For a listener, it counts the connections that wait.
+_UNACKED = slice(24, 28)
 _SO_BUF_LOCK, _RCVBUF_LOCK = 72, 2
 # A Python that was built for old kernels, such as conda's, lacks this name of Linux.
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
@@ -124,7 +126,9 @@ def has_unread(transport: asyncio.Transport) -> bool:
 
 def acked_bytes(transport: asyncio.Transport) -> int:
     """Return the bytes that the client has acknowledged so far; 0: not known."""
-    return int.from_bytes(_tcp_info(transport)[_BYTES_ACKED], sys.byteorder)
+    return int.from_bytes(
+        _tcp_info(transport.get_extra_info("socket"))[_BYTES_ACKED], sys.byteorder
+    )
 
 
 def detect_dead_peers(own: socket.socket) -> None:
@@ -141,13 +145,17 @@ def is_peer_dead(transport: asyncio.Transport) -> bool:
 
     TCP_USER_TIMEOUT would also end a living client that reads slowly.
     """
-    info = _tcp_info(transport)
+    info = _tcp_info(transport.get_extra_info("socket"))
     silent_ms = int.from_bytes(info[_LAST_ACK_MS], sys.byteorder)
     return silent_ms > DEAD_AFTER_MS and sum(info[_RETRANSMITS_AND_PROBES]) > 1
 
 
-def _tcp_info(transport: asyncio.Transport) -> bytes:
-    own = transport.get_extra_info("socket")
+def unaccepted(listener: socket.socket) -> int:
+    """Return how many connections wait to be accepted; 0: none, or not known."""
+    return int.from_bytes(_tcp_info(listener)[_UNACKED], sys.byteorder)
+
+
+def _tcp_info(own: socket.socket) -> bytes:
     try:
         info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
     except (OSError, ValueError, AttributeError):

@@ -1,0 +1,50 @@
+"""The kernel's queue of connections that the replica has not accepted yet.
+
+It serves the oldest first. If it is long, each accepted connection belongs to a client
+that has given up. So an overloaded replica shortens it to what it accepts in half a
+second. The kernel then ignores the excess at no cost to us, and those clients retry.
+"""
+
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+
+from registry.http.connections.sockets import unaccepted
+from registry.limits.overload import LONG_WAIT_S, Overload
+
+USUAL_LENGTH, LEAST_LENGTH = 1024, 64
+# The rate of accepts is measured over at least this time.
+MEASURED_S = 1.0
+
+
+class Backlog:
+    """Of one HTTP port. The server sets ``listeners``, and counts ``accepted``."""
+
+    def __init__(self, overload: Overload, now_s: Callable[[], float]) -> None:
+        self.listeners: list[socket.socket] = []
+        self.accepted = 0
+        self._overload = overload
+        self._now_s = now_s
+        self._since_s = now_s()
+        self._per_s = float(USUAL_LENGTH)
+        self._length = USUAL_LENGTH
+        overload.queues.append(self._look)
+
+    def _look(self) -> float:
+        """Return how long the oldest connection has waited, by an estimate."""
+        now_s = self._now_s()
+        if now_s - self._since_s >= MEASURED_S:
+            self._per_s = self.accepted / (now_s - self._since_s)
+            self.accepted, self._since_s = 0, now_s
+        waiting = max(map(unaccepted, self.listeners), default=0)
+        self._overload.has_refused |= waiting >= self._length
+        fitting = max(LEAST_LENGTH, min(USUAL_LENGTH, int(self._per_s * LONG_WAIT_S)))
+        self._resize(fitting if self._overload.is_present else USUAL_LENGTH)
+        return waiting / max(self._per_s, LEAST_LENGTH / LONG_WAIT_S)
+
+    def _resize(self, length: int) -> None:
+        if length != self._length:
+            self._length = length
+            for listener in self.listeners:
+                with suppress(OSError):
+                    listener.listen(length)
