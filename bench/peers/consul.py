@@ -45,6 +45,7 @@ RULES = f"""
 service_prefix "{TEAM}" {{ policy = "write" }}
 key_prefix "{TEAM}" {{ policy = "write" }}
 node_prefix "node-{TEAM}" {{ policy = "write" }}
+session_prefix "" {{ policy = "write" }}
 node_prefix "" {{ policy = "read" }}
 agent_prefix "" {{ policy = "read" }}
 """

@@ -62,10 +62,15 @@ def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
     which may have no other authority. Raises WrongSetting.
     """
     context = named_authorities(urls)
-    if context is None or not own.tls.cert_file:
-        return context
+    if context is None:
+        return None
     if not authorities.ca_file():
+        if not own.tls.cert_file:
+            return client_tls.system_https(is_operator=True)
         context = client_tls.verifying()  # The shared one must not be changed.
+    client_tls.as_operator(context)
+    if not own.tls.cert_file:
+        return context
     certificate = Path(own.tls.cert_file)
     for file in (certificate, *map(certificate.with_name, AUTHORITIES)):
         with suppress(OSError):  # It is missing or empty: a public one signs.

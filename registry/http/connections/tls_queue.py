@@ -11,7 +11,7 @@ fill it.
 
 A probe must not wait among a crowd, or the platform would take the replica out of
 service. Its request comes only after the handshake, so probers are recognized by their
-earlier probes, and have a queue of their own.
+earlier probes, and have a queue of their own. Operators' commands use it, too.
 """
 
 import asyncio
@@ -25,6 +25,7 @@ from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.limits.budgets.holdings import Holdings
 from registry.ports import Clock
 from registry.support.bounded_map import BoundedMap
+from registry.support.outbound.client_tls import OPERATOR_ALPN
 from registry.support.private_apis.tls import release_pages
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
@@ -32,14 +33,25 @@ MAX_HELLO_BYTES = 64 * 1024
 # The header of a TLS record ends with its length.
 RECORD_HEADER_BYTES = 5
 MAX_PROBERS = 256
+_OPERATOR = OPERATOR_ALPN.encode()
 
 # Makes the protocol that speaks TLS over a transport. It also gets the function to call
 # if the connection turns out to be a probe.
 MakeTls = Callable[[asyncio.Transport, Callable[[], None]], asyncio.BufferedProtocol]
 
 
+def is_probe(request: bytes) -> bool:
+    """True for a platform's probe.
+
+    Our library also asks, but thousands of its clients would displace the real probers.
+    Every release of it accepts only JSON.
+    """
+    is_library = b"\r\nAccept: application/json\r\n" in request
+    return request.startswith((b"GET /health", b"GET /ready")) and not is_library
+
+
 class HandshakeQueues:
-    """One queue for the clients that have lately sent a probe, one for all others.
+    """One queue for operators and for clients that have sent a probe, one for others.
 
     A client is an address together with the size of its ClientHello. The size tells a
     proxy's own probes from the connections that it passes on.
@@ -51,13 +63,14 @@ class HandshakeQueues:
         # In a crowd, the handshake of the oldest is mostly wasted.
         share = Share(1, 1, within_s, oldest_every=16)
         self.others = TurnQueue(share, clock, on_refused)
-        self._probes = TurnQueue(share, clock, on_refused)
+        self._urgent = TurnQueue(share, clock, on_refused)
         self._probers: BoundedMap[tuple[str, bytes], None] = BoundedMap(MAX_PROBERS)
 
     def of(self, remote: str, hello: bytes) -> tuple[TurnQueue, Callable[[], None]]:
         """Return a client's queue, and a function that notes it as a prober."""
         client = remote, hello[:RECORD_HEADER_BYTES]
-        queue = self._probes if client in self._probers else self.others
+        is_urgent = client in self._probers or _OPERATOR in hello
+        queue = self._urgent if is_urgent else self.others
         return queue, partial(self._probers.put, client, None)
 
 

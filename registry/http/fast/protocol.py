@@ -73,6 +73,7 @@ from registry.http.connections.connection import (
 )
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
+from registry.http.connections.tls_queue import is_probe
 from registry.http.fast import encoding
 from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
@@ -82,7 +83,6 @@ from registry.http.request import ConnectionPeer, Sent
 MAX_HELD_BYTES = 64 * 1024
 # After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
-PROBES = (b"GET /health", b"GET /ready")
 
 
 class FastProtocol(Connection):
@@ -303,7 +303,7 @@ class FastProtocol(Connection):
 
     def _pass_on(self, data: bytes) -> None:
         if self._aiohttp is None or self._borders is None:
-            if self.on_probe is not None and data.startswith(PROBES):
+            if self.on_probe is not None and is_probe(data):
                 self.on_probe()
             self._aiohttp = ApiProtocol(self._settings, self._forget, self.belong_to)
             self._aiohttp.connection_made(self.transport)

@@ -20,6 +20,9 @@ from functools import lru_cache
 from pathlib import Path
 
 _VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+# An operator's command also offers this name in ALPN. No server chooses it, but an
+# overloaded replica sees it in the ClientHello, and serves that handshake first.
+OPERATOR_ALPN = "registry-operator"
 
 
 def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
@@ -32,18 +35,25 @@ def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
     return context
 
 
-def system_https() -> ssl.SSLContext:
+def system_https(*, is_operator: bool = False) -> ssl.SSLContext:
     """Return the context for https with the system's authorities.
 
     It is shared, as they take long to read. Callers must not change it.
     """
-    return _system_https(os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR"))
+    settings = os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")
+    return _system_https(is_operator, *settings)
 
 
-@lru_cache(maxsize=1)
-def _system_https(*_openssl_settings: str | None) -> ssl.SSLContext:
+@lru_cache(maxsize=2)
+def _system_https(is_operator: bool, *_openssl_settings: str | None) -> ssl.SSLContext:
     context = verifying()
     context.set_alpn_protocols(["http/1.1"])
+    return as_operator(context) if is_operator else context
+
+
+def as_operator(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Make a context offer OPERATOR_ALPN, and return it."""
+    context.set_alpn_protocols(["http/1.1", OPERATOR_ALPN])
     return context
 
 

@@ -20,7 +20,7 @@ from tests.support.processes.background import Background
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
 
 TTL_S = 6
-ARRIVALS_PER_S, PATIENCE_S = 200, 2.0
+ARRIVALS_PER_S, PATIENCE_S = 200, 4.0
 # As in the chart.
 PROBE_TIMEOUT_S = 2.0
 

@@ -9,6 +9,7 @@ from registry.http.connections.tls_queue import (
     MAX_HELLO_BYTES,
     HandshakeQueues,
     QueuedHandshake,
+    is_probe,
 )
 from registry.limits.budgets.holdings import Holdings
 from tests.support.fakes.recording_wire import Wire
@@ -179,3 +180,9 @@ async def test_a_client_that_has_sent_a_probe_does_not_wait_among_the_crowd():
     assert [one.taken for one in port.handshakes] == [probers_hello] * 2
     while len(port.handshakes) < 42:
         await asyncio.sleep(0)
+
+
+def test_the_requests_of_our_library_are_no_probes():
+    assert is_probe(b"GET /ready HTTP/1.1\r\nAccept: */*\r\n\r\n")
+    assert not is_probe(b"GET /ready HTTP/1.1\r\nAccept: application/json\r\n\r\n")
+    assert not is_probe(b"GET /services/ready HTTP/1.1\r\n\r\n")
