@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from bench.launchers.http import ask
+from bench.launchers.other_version import serve_command, unpack
+from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
 from registry.client import AsyncRegistry
 from tests.e2e.loadtest.own_cluster import Restarter, own_cluster, run
@@ -162,6 +164,25 @@ def test_a_leader_whose_throttled_disk_hangs_is_replaced(tmp_path):
             deadline_s=10,
         )
         timed_write(other)
+
+
+@pytest.mark.before_release
+def test_a_leader_of_0_6_0_keeps_slow_and_patient_followers(tmp_path):
+    unpack(RELEASES["0.6.0"], tmp_path / "old")
+    with own_cluster(tmp_path, defect="slow-the-disk") as cluster:
+        old, *patient = cluster
+        for replica in cluster:
+            replica.kill()
+        old.command = serve_command(tmp_path / "old")
+        for replica in patient:
+            replica.settings["SERVICE_REGISTRY_RAFT_MULTIPLIER"] = "10"
+        cluster.start()
+        assert cluster.leader() is old  # Its timeout is the shortest.
+        before = terms(cluster)
+        throttle(tmp_path, "bc", 0.7)
+        write_everywhere(patient, 8)
+
+        assert terms(cluster) == before
 
 
 @pytest.mark.before_release
