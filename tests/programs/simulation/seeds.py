@@ -192,7 +192,17 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
 # check gives its verdict, a breaker moves, or a service fails over or is down. The
 # judges of all others demand safety. See `tests/support/seeds.py`.
 POLICY_WORKLOADS = frozenset(
-    ("leases", "checks", "instances", "links", "outages", "lenient", "moving", "calls")
+    (
+        "leases",
+        "checks",
+        "instances",
+        "links",
+        "outages",
+        "lenient",
+        "moving",
+        "calls",
+        "overloads",
+    )
 )
 
 
