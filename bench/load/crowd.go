@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 )
@@ -147,6 +148,7 @@ func (p *plan) live(number int) {
 }
 
 func main() {
+	debug.SetGCPercent(800) // Each collection scans the stacks of all clients.
 	var p plan
 	input := bufio.NewReader(os.Stdin)
 	line, _ := input.ReadBytes('\n')
