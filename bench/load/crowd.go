@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,21 @@ type plan struct {
 var served, notFound atomic.Int64
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// Real clients each have a processor. Ours share one, and would miss their own deadlines
+// if they all tried at once. So no client connects while this process is late.
+var yieldedAt atomic.Int64
+
+func isLate() bool { return time.Now().UnixMilli()-yieldedAt.Load() > 20 }
+
+func watchLateness() {
+	for {
+		time.Sleep(5 * time.Millisecond)
+		yieldedAt.Store(time.Now().UnixMilli())
+		runtime.Gosched() // Behind all clients that have work.
+		yieldedAt.Store(math.MaxInt64)
+	}
+}
 
 func (p *plan) connect(number, try int, until time.Time) (net.Conn, error) {
 	own := &net.TCPAddr{IP: net.IPv4(127, 1, byte(number/250), byte(1+number%250))}
@@ -126,6 +142,9 @@ func (p *plan) live(number int) {
 	}
 	time.Sleep(seconds(rand.Float64() * p.EveryS))
 	for try := number; ; try++ {
+		for isLate() {
+			time.Sleep(seconds(rand.Float64()))
+		}
 		until := time.Now().Add(seconds(p.PatienceS))
 		conn, err := p.connect(number, try, until)
 		if err == nil {
@@ -155,6 +174,7 @@ func main() {
 	if err := json.Unmarshal(line, &p); err != nil {
 		panic(err)
 	}
+	go watchLateness()
 	for number := range p.Requests {
 		go p.live(number)
 	}

@@ -16,6 +16,7 @@ from registry.http.app import create_app, refusing_as_problems
 from registry.http.connections.backlog import USUAL_LENGTH, Backlog
 from registry.http.connections.connection import ConnectionSettings
 from registry.http.connections.half_close import HalfClosingTls
+from registry.http.connections.handshakes import Handshake, HandshakeQueues
 from registry.http.connections.limits import (
     Connection,
     Connections,
@@ -29,7 +30,7 @@ from registry.http.connections.open_files import (
 )
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.sockets import detect_dead_peers
-from registry.http.connections.tls_queue import HandshakeQueues, QueuedHandshake
+from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.context import ServerContext
 from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
@@ -117,6 +118,7 @@ class ApiServer:
         )
         context.overload.queues += [
             self._handshakes.others.waited_s,
+            self._handshakes.urgent.waited_s,
             self._fast_path.queue.waited_s,
             context.queues[Priority.FIRST].waited_s,
         ]
@@ -265,9 +267,9 @@ class ApiServer:
         loop = asyncio.get_running_loop()
 
         def make_tls(
-            tcp: asyncio.Transport, on_probe: Callable[[], None]
+            tcp: asyncio.Transport, handshake: Handshake
         ) -> asyncio.BufferedProtocol:
-            pending.tcp, pending.on_probe = tcp, on_probe
+            pending.tcp, pending.handshake = tcp, handshake
             tls = ending_in_turn(tls_protocol(loop))(
                 loop,
                 pending,

@@ -38,7 +38,7 @@ from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
 from registry.http.access.managing import edits
 from registry.http.answers import MAX_STREAM_S
-from registry.http.connections import connection, lifetimes, open_files
+from registry.http.connections import connection, handshakes, lifetimes, open_files
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.sockets import DEAD_AFTER_MS
 from registry.http.fast.cached_answers import (
@@ -196,6 +196,7 @@ BOUNDS = {
     "age of a connection": f"{lifetimes.MAX_AGE_S:g} s, or {lifetimes.BUSY_AGE_S:g} s"
     " at a busy leader",
     "wait for a client": f"{server.STUCK_S:g} s",
+    "TLS handshakes of the last": f"{handshakes.MAX_UNFINISHED}",
     "TLS: the first": f"{server.HANDSHAKE_S:g} s each",
     "services in one page": f"{options.MAX_PAGE:,}",
     "targets in one answer": f"{prometheus.MAX_TARGETS:,}",

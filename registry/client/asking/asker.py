@@ -144,6 +144,8 @@ class Asker:
         ``waits_s``: how long the path asks the replica to wait for a change.
         ``min_index``: the response must include this index, too.
         """
+        # If the cluster has begun again, the index that we have seen will never come.
+        is_urgent |= not waits_s and self._seen_index() > self.writes.min_index
         ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
         answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
         if answer.age_ms >= STALE_MS and self.replicas.mark_stale(answer.url, now_s()):
@@ -153,6 +155,11 @@ class Asker:
         self._log_age(answer.age_ms)
         self.writes.read(answer.index, now_s())
         return answer
+
+    def _seen_index(self) -> int:
+        """Return the index that a read must include after a move; else 0."""
+        has_moved = now_s() < self.replicas.moved_s + MOVED_S
+        return self.writes.seen_index(now_s()) if has_moved else 0
 
     def _log_age(self, age_ms: int) -> None:
         """Warn when answers become stale, as the caller cannot see their age."""
@@ -271,8 +278,8 @@ class Asker:
                 raise self.unavailable()
             min_index = 0 if read_at is None else max(read_at, self.writes.min_index)
             began_s = now_s()
-            if read_at is not None and began_s < self.replicas.moved_s + MOVED_S:
-                min_index = max(min_index, self.writes.seen_index(began_s))
+            if read_at is not None:
+                min_index = max(min_index, self._seen_index())
             answer = await self._try(
                 url,
                 method,

@@ -33,11 +33,19 @@ class _Resuming:
             self._session = self._last.session
         if time.time() >= self._verify_at_s:
             self._session, self._verify_at_s = None, time.time() + VERIFY_EVERY_S
-        # A subclass may verify in a way that needs a full handshake, like truststore's.
-        if type(self.context).__module__ in ("ssl", "gevent.ssl"):
+        if _is_plain(self.context):
             options["session"] = self._session
         self._last = self.context.wrap_bio(*arguments, **options)
         return self._last
+
+
+def _is_plain(context: ssl.SSLContext) -> bool:
+    """False for a subclass or a changed instance, such as truststore's.
+
+    These may verify in a way that needs a full handshake.
+    """
+    is_changed = not {"wrap_bio", "sslobject_class"}.isdisjoint(vars(context))
+    return type(context).__module__ in ("ssl", "gevent.ssl") and not is_changed
 
 
 class TlsSessions:

@@ -7,13 +7,16 @@ Each second, a replica ends its oldest connections, and a busy leader ends young
 too. A connection ends after its next response, which says ``Connection: close``. So no
 request fails. Only a few connections end each second, because each costs a handshake:
 a crowd that came together does not come back together.
+
+Envoy counts the end of an xDS stream as a failure, and people alert on that. So such a
+stream ends only if it was opened while its client could not choose among all members.
 """
 
 import asyncio
 import time
 from collections.abc import Callable
 from itertools import islice
-from math import ceil
+from math import ceil, inf
 
 from registry.limits.overload import Overload
 from registry.ports import ClusterView
@@ -30,6 +33,8 @@ BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
 # A replica is busy while its event loop uses this share of a core, on a moving average.
 # The weight of the newest check is small, so that a start or a burst does not count.
 BUSY_CORES, NEWEST_WEIGHT = 0.7, 1 / 20
+# A member that has returned gets new clients after at most this time.
+RETURNS_WITHIN_S = 60.0
 
 # For each connection, the function that ends it, and when it was opened. Oldest first.
 Opened = dict[Callable[[], None], float]
@@ -53,6 +58,8 @@ class Lifetimes:
         self.xds_streams: Opened = {}
         self._checked = now_s(), cpu_s()
         self._cores = 0.0
+        # When a member was last missing.
+        self._missing_s = -inf
 
     def headers(self) -> dict[str, str]:
         """Return the header that asks the library to prefer another replica, if any."""
@@ -70,13 +77,21 @@ class Lifetimes:
         cores = (self._checked[1] - before[1]) / (self._checked[0] - before[0])
         self._cores += NEWEST_WEIGHT * (cores - self._cores)
         view = self._view()
+        now_s, is_whole = self._checked[0], all(m.connected for m in view.members)
+        if not is_whole:
+            self._missing_s = now_s
         # New handshakes would make an overload or an election worse.
         if len(view.members) < 2 or view.leader is None or self._overload.is_present:
             return
-        for opened in (self.connections, self.xds_streams):
-            self._end(opened, MAX_AGE_S, ceil(len(opened) * AGED_SHARE), "age")
+        self._end_old(self.connections, MAX_AGE_S)
+        if is_whole:
+            whole_for_s = now_s - self._missing_s - RETURNS_WITHIN_S
+            self._end_old(self.xds_streams, max(MAX_AGE_S, whole_for_s))
         if self._cores >= BUSY_CORES and view.leader == view.node_id:
             self._end(self.connections, BUSY_AGE_S, SHED_AT_ONCE, "load")
+
+    def _end_old(self, opened: Opened, age_s: float) -> None:
+        self._end(opened, age_s, ceil(len(opened) * AGED_SHARE), "age")
 
     def _end(self, opened: Opened, age_s: float, at_most: int, cause: str) -> None:
         for end, opened_s in list(islice(opened.items(), at_most)):

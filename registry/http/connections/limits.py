@@ -17,6 +17,7 @@ import structlog
 
 from registry.http.connections import sockets
 from registry.http.connections.half_close import allow_half_close
+from registry.http.connections.handshakes import Handshake
 from registry.limits.budgets.holdings import Holdings
 from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
@@ -80,8 +81,8 @@ class Connection(asyncio.Protocol):
     user: str | None = None
     # Where it is counted; None while it is young, and after its end.
     held: Holdings[Closable] | None = None
-    # Tells the queue of handshakes that this client sends probes.
-    on_probe: Callable[[], None] | None = None
+    # None without TLS.
+    handshake: Handshake | None = None
     _unsent_bytes = _acked_bytes = _stuck_checks = 0
 
     def belong_to(self, user: str) -> None:
@@ -177,14 +178,16 @@ class PendingConnection(asyncio.Protocol):
         self._ready = ready
         # With TLS: the transport below it.
         self.tcp: asyncio.Transport | None = None
-        self.on_probe: Callable[[], None] | None = None
+        self.handshake: Handshake | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand over to the protocol that speaks HTTP."""
+        if self.handshake is not None:
+            self.handshake.finished()
         protocol = self._ready(self)
         transport.set_protocol(protocol)
         if self.tcp is not None and isinstance(protocol, Connection):
-            protocol.on_probe = self.on_probe
+            protocol.handshake = self.handshake
             allow_half_close(self.tcp, transport, protocol.end_input)
         protocol.connection_made(transport)
 

@@ -7,71 +7,29 @@ A handshake takes milliseconds of processor time, and thousands of clients can a
 one in the same moment. All at once they would keep the leader from its followers. A
 client enters the queue with its first bytes, as silent connections cost nothing. It
 leaves the queue when it disconnects, or clients that reconnect again and again would
-fill it.
-
-A probe must not wait among a crowd, or the platform would take the replica out of
-service. Its request comes only after the handshake, so probers are recognized by their
-earlier probes, and have a queue of their own. Operators' commands use it, too.
+fill it. `handshakes.py` says whose turn it is.
 """
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
 from typing import cast
 
 from registry.http.connections import plain_requests, sockets
+from registry.http.connections.handshakes import (
+    RECORD_HEADER_BYTES,
+    Client,
+    Handshake,
+    HandshakeQueues,
+)
 from registry.http.connections.limits import Closable
-from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.limits.budgets.holdings import Holdings
-from registry.ports import Clock
-from registry.support.bounded_map import BoundedMap
-from registry.support.outbound.client_tls import OPERATOR_ALPN
 from registry.support.private_apis.tls import release_pages
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
 MAX_HELLO_BYTES = 64 * 1024
-# The header of a TLS record ends with its length.
-RECORD_HEADER_BYTES = 5
-MAX_PROBERS = 256
-_OPERATOR = OPERATOR_ALPN.encode()
 
-# Makes the protocol that speaks TLS over a transport. It also gets the function to call
-# if the connection turns out to be a probe.
-MakeTls = Callable[[asyncio.Transport, Callable[[], None]], asyncio.BufferedProtocol]
-
-
-def is_probe(request: bytes) -> bool:
-    """True for a platform's probe.
-
-    Our library also asks, but thousands of its clients would displace the real probers.
-    Every release of it accepts only JSON.
-    """
-    is_library = b"\r\nAccept: application/json\r\n" in request
-    return request.startswith((b"GET /health", b"GET /ready")) and not is_library
-
-
-class HandshakeQueues:
-    """One queue for operators and for clients that have sent a probe, one for others.
-
-    A client is an address together with the size of its ClientHello. The size tells a
-    proxy's own probes from the connections that it passes on.
-    """
-
-    def __init__(
-        self, within_s: float, clock: Clock, on_refused: Callable[[], None]
-    ) -> None:
-        # In a crowd, the handshake of the oldest is mostly wasted.
-        share = Share(1, 1, within_s, oldest_every=16)
-        self.others = TurnQueue(share, clock, on_refused)
-        self._urgent = TurnQueue(share, clock, on_refused)
-        self._probers: BoundedMap[tuple[str, bytes], None] = BoundedMap(MAX_PROBERS)
-
-    def of(self, remote: str, hello: bytes) -> tuple[TurnQueue, Callable[[], None]]:
-        """Return a client's queue, and a function that notes it as a prober."""
-        client = remote, hello[:RECORD_HEADER_BYTES]
-        is_urgent = client in self._probers or _OPERATOR in hello
-        queue = self._urgent if is_urgent else self.others
-        return queue, partial(self._probers.put, client, None)
+# Makes the protocol that speaks TLS over a transport.
+MakeTls = Callable[[asyncio.Transport, Handshake], asyncio.BufferedProtocol]
 
 
 class QueuedHandshake(asyncio.Protocol):
@@ -113,6 +71,10 @@ class QueuedHandshake(asyncio.Protocol):
         self.remote, self.idle_since_s = peer[0] if peer else "", loop.time()
         self._held.put(self.remote, self)
 
+    @property
+    def _client(self) -> Client:
+        return self.remote, self._received[:RECORD_HEADER_BYTES]
+
     def cut_off(self) -> None:
         """See ``Closable``."""
         if self._transport is not None:
@@ -137,7 +99,7 @@ class QueuedHandshake(asyncio.Protocol):
             return
         self._timer.cancel()
         self._held.remove(self)
-        queue, self._on_probe = self._queues.of(self.remote, self._received)
+        queue = self._queues.of(self._client, self._received)
         if queue.enter():
             self._begin()
             return
@@ -182,7 +144,7 @@ class QueuedHandshake(asyncio.Protocol):
         if transport.is_closing():
             return
         transport.pause_reading()
-        protocol = self._make_tls(transport, self._on_probe)
+        protocol = self._make_tls(transport, self._queues.begin(self._client))
         # After a failure a traceback keeps this object alive. Without this line, the
         # object would keep its place among the connections.
         self._make_tls = None

@@ -25,6 +25,8 @@ from registry.ports import Clock
 
 # Only so many are refused in one turn, because a refusal takes time, too.
 MAX_REFUSED_PER_TURN = 16
+# How often a queue that is held back asks whether it may go on.
+HELD_BACK_S = 0.005
 
 
 class Share(NamedTuple):
@@ -59,6 +61,8 @@ class TurnQueue:
         # The turns until the next period; 0: no period is scheduled.
         self._turns_left = 0
         self._starts = 0
+        # While this returns True, no new period begins.
+        self.is_held_back: Callable[[], bool] = bool
         # Each piece of waiting work, with the time of its arrival.
         self._waiting: OrderedDict[asyncio.Future[None] | Callable[[], None], float] = (
             OrderedDict()
@@ -125,6 +129,10 @@ class TurnQueue:
         self._turns_left -= 1
         if self._turns_left:
             self._loop.call_soon(self._turn)
+            return
+        if self.is_held_back():
+            self._turns_left = 1
+            self._loop.call_later(HELD_BACK_S, self._turn)
             return
         self.room = self._share.starts
         try:

@@ -73,7 +73,6 @@ from registry.http.connections.connection import (
 )
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
-from registry.http.connections.tls_queue import is_probe
 from registry.http.fast import encoding
 from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
@@ -303,8 +302,8 @@ class FastProtocol(Connection):
 
     def _pass_on(self, data: bytes) -> None:
         if self._aiohttp is None or self._borders is None:
-            if self.on_probe is not None and is_probe(data):
-                self.on_probe()
+            if self.handshake is not None:
+                self.handshake.note_request(data)
             self._aiohttp = ApiProtocol(self._settings, self._forget, self.belong_to)
             self._aiohttp.connection_made(self.transport)
             self._aiohttp.pace = self.pace

@@ -23,7 +23,7 @@ from registry.wire.limits import LimitUse
 # The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
-_OLD = "streams end after about ten minutes, to spread the clients; connect again"
+_OLD = "a replica is back, so streams end to spread the clients; connect again"
 
 
 class Served(Protocol):

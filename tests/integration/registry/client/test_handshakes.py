@@ -66,7 +66,7 @@ def test_each_replicas_session_is_resumed_until_its_certificate_changes(
     run(scenario())
 
 
-@pytest.mark.parametrize("why", ["client certificate", "verified long ago"])
+@pytest.mark.parametrize("why", ["client certificate", "verified long ago", "pinned"])
 async def test_no_session_spares_a_certificate_its_check(why, tmp_path, monkeypatch):
     authority = Authority(tmp_path)
     files, trust = (
@@ -76,6 +76,9 @@ async def test_no_session_spares_a_certificate_its_check(why, tmp_path, monkeypa
     if why == "client certificate":
         own = authority.issue("client")
         trust.load_cert_chain(own.cert_file, own.key_file)
+    elif why == "pinned":
+        files = replace(files, client_ca_file="")
+        trust.sslobject_class = type("Pinning", (ssl.SSLObject,), {})
     else:
         files = replace(files, client_ca_file="")
         monkeypatch.setattr(tls_sessions, "VERIFY_EVERY_S", 0)

@@ -15,9 +15,10 @@ import uvloop
 from bench.fakes.clock import LoopClock
 from bench.launchers.certificates import Authority
 from registry.http.access.certificates import Certificates
+from registry.http.connections.handshakes import HandshakeQueues
 from registry.http.connections.limits import Closable
 from registry.http.connections.plain_requests import MAX_HEADERS_BYTES
-from registry.http.connections.tls_queue import HandshakeQueues, QueuedHandshake
+from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.limits.budgets.holdings import Holdings
 from tests.support.api.harness import LOOPBACK

@@ -142,3 +142,21 @@ async def test_replicas_that_break_off_handshakes_get_fewer_of_them():
         await client.homing.close()
 
     assert counts[1] < 75 < 200 < counts[0]
+
+
+@virtually
+async def test_read_after_a_move_soon_notices_a_cluster_that_began_again():
+    client = Client(urls="a")
+    await client.place(index=50, is_last=True)
+
+    async def exchange(url, _method, path, _body, *, within_s):
+        if "min_index" in path:
+            await asyncio.sleep(within_s)
+            raise TimeoutError
+        state = b'{"caught_up": true, "contact_age_ms": 0, "index": 2}'
+        return ReplicaResponse(url, 200, state, index=2)
+
+    client.exchange, began_s = exchange, now_s()
+
+    assert (await client.asker.read("/x")).index == 2
+    assert now_s() - began_s < 2

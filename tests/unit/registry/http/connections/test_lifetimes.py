@@ -90,3 +90,25 @@ def test_busy_follower_says_so_but_keeps_its_clients():
 @pytest.mark.parametrize("view", [{"members": LEADING.members[:1]}, {"leader": None}])
 def test_no_connection_ends_if_no_other_replica_would_do_better(view):
     assert Replica(**view).run(700, cores=1) == 0
+
+
+def test_only_xds_streams_from_the_time_of_a_missing_member_end():
+    whole = tuple(replace(member, connected=True) for member in LEADING.members)
+    replica = Replica(connections=0, members=whole)
+
+    def open_stream(name):
+        end = partial(replica.ended.append, name)
+        replica.lifetimes.xds_streams[end] = replica.now_s
+
+    open_stream("before")
+    assert replica.run(1_000) == 0
+    replica.view = LEADING
+    assert replica.run(10) == 0
+    replica.view = replace(LEADING, members=whole)
+    replica.run(30)
+    open_stream("soon after")
+    replica.run(100)
+    open_stream("later")
+    replica.run(2_000)
+
+    assert replica.ended == ["before", "soon after"]

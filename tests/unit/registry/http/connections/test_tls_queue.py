@@ -5,14 +5,19 @@ import asyncio
 import pytest
 
 from bench.fakes.clock import FakeClock
-from registry.http.connections.tls_queue import (
-    MAX_HELLO_BYTES,
+from registry.http.connections.handshakes import (
+    MAX_UNFINISHED,
     HandshakeQueues,
-    QueuedHandshake,
     is_probe,
 )
+from registry.http.connections.tls_queue import (
+    MAX_HELLO_BYTES,
+    QueuedHandshake,
+)
 from registry.limits.budgets.holdings import Holdings
+from registry.limits.overload import LONG_WAIT_S
 from tests.support.fakes.recording_wire import Wire
+from tests.support.until import until
 
 HELLO = b"0123456789"
 PATIENCE_S = 10.0
@@ -54,8 +59,8 @@ class Port:
     def _observe(self) -> None:
         self.shed += 1
 
-    def _make_tls(self, _tcp, on_probe) -> Handshake:
-        self.on_probe = on_probe
+    def _make_tls(self, _tcp, begun) -> Handshake:
+        self.newest = begun
         self.handshakes.append(Handshake())
         return self.handshakes[-1]
 
@@ -170,7 +175,7 @@ async def test_plain_requests_get_a_400_unless_the_client_may_know_https_address
 async def test_a_client_that_has_sent_a_probe_does_not_wait_among_the_crowd():
     port, probers_hello = Port(), b"98765"
     port.connect().feed(probers_hello)
-    port.on_probe()
+    port.newest.note_request(b"GET /ready HTTP/1.1\r\n\r\n")
     for _ in range(20):
         port.connect().feed(HELLO)
     port.connect().feed(probers_hello)
@@ -186,3 +191,18 @@ def test_the_requests_of_our_library_are_no_probes():
     assert is_probe(b"GET /ready HTTP/1.1\r\nAccept: */*\r\n\r\n")
     assert not is_probe(b"GET /ready HTTP/1.1\r\nAccept: application/json\r\n\r\n")
     assert not is_probe(b"GET /services/ready HTTP/1.1\r\n\r\n")
+
+
+async def test_no_handshake_begins_while_many_recent_ones_are_unfinished():
+    port = Port()
+    for _ in range(MAX_UNFINISHED + 5):
+        port.connect().feed(HELLO)
+    await until(lambda: len(port.handshakes) == MAX_UNFINISHED)
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert len(port.handshakes) == MAX_UNFINISHED
+
+    port.newest.finished()
+    await until(lambda: len(port.handshakes) == MAX_UNFINISHED + 1)
+    port.clock.advance(2 * LONG_WAIT_S)
+    await until(lambda: len(port.handshakes) == MAX_UNFINISHED + 5)

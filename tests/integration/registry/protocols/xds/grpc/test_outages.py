@@ -2,11 +2,13 @@
 
 import asyncio
 import socket
+from dataclasses import replace
 
 import grpc
 import pytest
 from structlog.testing import capture_logs
 
+from bench.fakes.consensus import LEADING
 from registry.http.connections import lifetimes
 from registry.protocols.xds.grpc import server
 from registry.protocols.xds.resources import ResourceType
@@ -37,7 +39,12 @@ async def test_old_stream_ends_and_the_next_one_has_a_new_connection(monkeypatch
         await xds.cases.register("shop", 81)
         assert ports_of(await stream.take()) == {"shop": [80, 81]}
 
-        xds.api.context.lifetimes.check()
+        ages = xds.api.context.lifetimes
+        ages.check()  # A member is missing.
+        members = [replace(member, connected=True) for member in LEADING.members]
+        monkeypatch.setattr(ages, "_view", lambda: replace(LEADING, members=members))
+        await asyncio.sleep(0.01)
+        ages.check()
 
         assert (await stream.end())[0] == "UNAVAILABLE"
         again = xds.stream()

@@ -1,0 +1,90 @@
+"""Decides whose TLS handshake begins next.
+
+A probe must not wait among a crowd, or the platform would take the replica out of
+service. Its request comes only after the handshake, so probers are recognized by their
+earlier probes, and have a queue of their own. Operators' commands use it, too.
+
+Begun handshakes must finish before many more begin. If they do not, the clients are
+giving up or are starved themselves, and more handshakes would only waste more work.
+"""
+
+from collections.abc import Callable
+
+from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.limits.overload import LONG_WAIT_S
+from registry.ports import Clock
+from registry.support.bounded_map import BoundedMap
+from registry.support.outbound.client_tls import OPERATOR_ALPN
+
+# The header of a TLS record ends with its length.
+RECORD_HEADER_BYTES = 5
+MAX_PROBERS = 256
+_OPERATOR = OPERATOR_ALPN.encode()
+# No handshake begins while so many of the last LONG_WAIT_S have not finished. Older
+# ones do not count, so stalled clients can slow the queue down, but not stop it.
+MAX_UNFINISHED = 32
+
+# An address, and the header of its ClientHello. The length in that header tells a
+# proxy's own probes from the connections that it passes on.
+Client = tuple[str, bytes]
+
+
+def is_probe(request: bytes) -> bool:
+    """True for a platform's probe.
+
+    Our library also asks, but thousands of its clients would displace the real probers.
+    Every release of it accepts only JSON.
+    """
+    is_library = b"\r\nAccept: application/json\r\n" in request
+    return request.startswith((b"GET /health", b"GET /ready")) and not is_library
+
+
+class HandshakeQueues:
+    """One queue for operators and for known probers, and one for all others."""
+
+    def __init__(
+        self, within_s: float, clock: Clock, on_refused: Callable[[], None]
+    ) -> None:
+        # In a crowd, the handshake of the oldest is mostly wasted.
+        share = Share(1, 1, within_s, oldest_every=16)
+        self.others = TurnQueue(share, clock, on_refused)
+        self.urgent = TurnQueue(share, clock, on_refused)
+        self.others.is_held_back = self._has_too_many_unfinished
+        self._clock = clock
+        self.probers: BoundedMap[Client, None] = BoundedMap(MAX_PROBERS)
+        # With the time at which each began.
+        self.unfinished: BoundedMap[Handshake, float] = BoundedMap(MAX_UNFINISHED)
+
+    def of(self, client: Client, hello: bytes) -> TurnQueue:
+        """Return the queue in which a client waits."""
+        is_urgent = client in self.probers or _OPERATOR in hello
+        return self.urgent if is_urgent else self.others
+
+    def begin(self, client: Client) -> "Handshake":
+        """Count a handshake as unfinished."""
+        handshake = Handshake(self, client)
+        self.unfinished.put(handshake, self._clock.now_s())
+        return handshake
+
+    def _has_too_many_unfinished(self) -> bool:
+        since_s = self._clock.now_s() - LONG_WAIT_S
+        while self.unfinished and next(iter(self.unfinished.values())) < since_s:
+            self.unfinished.popitem(last=False)
+        return len(self.unfinished) >= MAX_UNFINISHED
+
+
+class Handshake:
+    """Tells the queues what became of one connection."""
+
+    __slots__ = ("_client", "_queues")
+
+    def __init__(self, queues: HandshakeQueues, client: Client) -> None:
+        self._queues, self._client = queues, client
+
+    def finished(self) -> None:
+        self._queues.unfinished.pop(self, None)
+
+    def note_request(self, request: bytes) -> None:
+        """Remember the client if this request is a probe."""
+        if is_probe(request):
+            self._queues.probers.put(self._client, None)
