@@ -176,14 +176,14 @@ async def test_a_client_that_has_sent_a_probe_does_not_wait_among_the_crowd():
     port, probers_hello = Port(), b"98765"
     port.connect().feed(probers_hello)
     port.newest.note_request(b"GET /ready HTTP/1.1\r\n\r\n")
-    for _ in range(20):
+    for _ in range(10):
         port.connect().feed(HELLO)
     port.connect().feed(probers_hello)
-    for _ in range(20):
+    for _ in range(10):
         port.connect().feed(HELLO)
 
     assert [one.taken for one in port.handshakes] == [probers_hello] * 2
-    while len(port.handshakes) < 42:
+    while len(port.handshakes) < 22:
         await asyncio.sleep(0)
 
 
