@@ -126,7 +126,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Writes at {{ $labels.instance }} end without an answer from the cluster"
-          try: Look for a slow disk and for frequent elections; `registry status --watch` shows both.
+          try: Look for a slow disk and for frequent elections; `registry status --watch` shows the disks, and `registry_raft_term` the elections.
           runbook: docs/operations/on-call.md#writes-end-with-an-unknown-outcome
       - alert: RegistryDiskSlow
         expr: increase(registry_raft_slow_syncs_total{job="service-registry"}[10m]) > 3

@@ -122,6 +122,7 @@ class ApiServer:
             self._fast_path.queue.waited_s,
             context.queues[Priority.FIRST].waited_s,
         ]
+        context.metrics.register_source(self._handshakes.counters)
         self._backlog = Backlog(context.overload, context.clock.now_s)
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None

@@ -183,6 +183,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " that were ended to spread the clients, for their age or a busy leader's"
             " load", "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
+        "registry_handshakes_waiting": (GAUGE, "TLS connections that wait for their"
+            " handshake to begin"),
         "registry_overloaded_seconds_total": (COUNTER, "Time in which heartbeats had to"
             " wait over 0.5 s for this replica, or it refused connections"),
         "registry_cpu_throttled_ratio": (GAUGE, "Share of the last 30 s in which the"

@@ -66,6 +66,10 @@ class HandshakeQueues:
         self.unfinished.put(handshake, self._clock.now_s())
         return handshake
 
+    def counters(self) -> dict[str, float]:
+        """Return the values of metrics."""
+        return {"registry_handshakes_waiting": len(self.others) + len(self.urgent)}
+
     def _has_too_many_unfinished(self) -> bool:
         since_s = self._clock.now_s() - LONG_WAIT_S
         while self.unfinished and next(iter(self.unfinished.values())) < since_s:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import combinations
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
@@ -109,7 +110,9 @@ def disks(state: ClusterState) -> Iterator[Finding]:
     for status in state.statuses:
         free = status.disk_free_bytes, status.disk_free_inodes
         yield from rules.scarce_room(status.node_id, status.degraded, *free)
-        yield from rules.slow_disk(status.node_id, status.sync_p99_ms)
+        for slow in rules.slow_disk(status.node_id, status.sync_p99_ms):
+            doubt = ". Its CPU limit may be the cause" if status.cpu_limit else ""
+            yield replace(slow, text=slow.text + doubt)
 
 
 def throttled(state: ClusterState) -> Iterator[Finding]:

@@ -780,3 +780,11 @@ def test_every_finding_has_a_row_here() -> None:
         "tokens_restored",
     }
     assert len(CHECKS) > 10
+
+
+def test_a_slow_disk_under_a_cpu_limit_names_that_limit():
+    state = cluster({"b": {"sync_p99_ms": 190.0, "cpu_limit": CpuLimit(0.5, 0.0)}})
+
+    (found,) = findings_of(state)
+
+    assert found.text.endswith("190 ms. Its CPU limit may be the cause")
