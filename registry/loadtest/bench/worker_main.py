@@ -33,11 +33,14 @@ async def _work() -> int:
             order = msgspec.json.decode(line, type=Order)
             if platform is None:
                 platform = Platform(Target(order.logins, order.ca_file), order.share)
-                delays = asyncio.create_task(_measure_delay(platform))
+                meter = _DelayMeter(platform)
+                delays = asyncio.create_task(meter.run())
             else:
                 busy = (time.process_time() - cpu_s) / (time.monotonic() - at_s)
                 platform.tally.record(Series.CPU, 100 * busy)
             cpu_s, at_s = time.process_time(), time.monotonic()
+            # After a pause, slow responses and this order may come before its timer.
+            meter.look()
             platform.target.logins = order.logins
             tally, platform.tally = platform.tally, Tally()
             os.write(sys.stdout.fileno(), msgspec.json.encode(tally) + b"\n")
@@ -48,14 +51,22 @@ async def _work() -> int:
     return 1 if await platform.stop() else 0
 
 
-async def _measure_delay(platform: Platform) -> None:
-    due_s = time.monotonic()
-    while True:
-        await asyncio.sleep(due_s - time.monotonic())
+class _DelayMeter:
+    """Records how long this process waits for a core."""
+
+    def __init__(self, platform: Platform) -> None:
+        self._platform, self._due_s = platform, time.monotonic()
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(self._due_s - time.monotonic())
+            self.look()
+
+    def look(self) -> None:
         # After a pause, each look that was missed counts, as each request does.
-        while (late_s := time.monotonic() - due_s) >= 0:
-            platform.tally.record(Series.DELAY, 1_000 * late_s)
-            due_s += LOOK_S
+        while (late_s := time.monotonic() - self._due_s) >= 0:
+            self._platform.tally.record(Series.DELAY, 1_000 * late_s)
+            self._due_s += LOOK_S
 
 
 if __name__ == "__main__":

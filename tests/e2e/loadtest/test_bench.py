@@ -113,7 +113,7 @@ def test_a_generator_that_stands_still_is_not_held_against_the_cluster(cluster):
         os.kill(worker, signal.SIGCONT)
         code, result = ended(process)
 
-    assert (code, result["limit"], result["carries"]) == (3, "generator", 0)
+    assert (code, result["limit"], result["carries"]) == (3, "generator", 0), result
     assert "the cluster's limit is unknown" in result["summary"]
 
 
