@@ -18,7 +18,7 @@ MEASURED_S = 1.0
 
 
 class Backlog:
-    """Of one HTTP port. The server sets ``listeners``, and counts ``accepted``."""
+    """The queue of one port. The server sets ``listeners`` and counts ``accepted``."""
 
     def __init__(self, overload: Overload, now_s: Callable[[], float]) -> None:
         self.listeners: list[socket.socket] = []

@@ -52,7 +52,7 @@ class HandshakeQueues:
         self.others.is_held_back = self._has_too_many_unfinished
         self._clock = clock
         self.probers: BoundedMap[Client, None] = BoundedMap(MAX_PROBERS)
-        # With the time at which each began.
+        # Each unfinished handshake, with the time at which it began.
         self.unfinished: BoundedMap[Handshake, float] = BoundedMap(MAX_UNFINISHED)
 
     def of(self, client: Client, hello: bytes) -> TurnQueue:
