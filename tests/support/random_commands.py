@@ -373,7 +373,8 @@ class RandomCommands:
         release = Release("v2", self._pick(tuple(ReleasePhase)), 1, 2)
         policy = self._pick((None, Policy(), Policy(routes=routes)))
         if policy and self._chance(0.2):
-            policy = replace(policy, **self._pick(NEWER_POLICY_FIELDS))
+            fields = (*NEWER_POLICY_FIELDS, {"may_wait_ms": 60_000})
+            policy = replace(policy, **self._pick(fields))
         return commands.SetPolicy(
             name=self._pick(NAMES),
             policy=policy,

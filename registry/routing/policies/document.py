@@ -12,7 +12,12 @@ from registry.state.catalog.policies.policy import DEFAULT, Policy
 Document = dict[str, object]
 
 # The defaults of the policy fields that were added after version 0.5.0.
-_NEWER: Document = {"breaker": {"compare": True}, "timeout_ms": 0, "explicit": []}
+_NEWER: Document = {
+    "breaker": {"compare": True},
+    "timeout_ms": 0,
+    "explicit": [],
+    "may_wait_ms": 0,
+}
 
 
 def full(policy: Policy) -> Document:

@@ -101,13 +101,14 @@ class Policies:
                 "a failover to another datacenter works after `registry upgrade"
                 " finalize`",
             )
-        newer = newer_fields(policy) if policy else []
-        if newer and not (rules := self._proposals.agreed_rules()).newer_policy_fields:
-            raise feature_is_off(
-                rules.schema,
-                f"a policy can have {in_words(newer)} after `registry upgrade"
-                " finalize`",
-            )
+        if policy and (newer := newer_fields(policy)):
+            schema = self._proposals.agreed_rules().schema
+            if early := [name for name, needed in newer.items() if needed > schema]:
+                raise feature_is_off(
+                    schema,
+                    f"a policy can have {in_words(early)} after `registry upgrade"
+                    " finalize`",
+                )
         at_ms = self._clock.wall_ms()
         command = SetPolicy(
             name=name,

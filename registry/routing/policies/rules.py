@@ -271,6 +271,7 @@ _POLICY = struct(
     Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
     Field("timeout_ms", _MS),
     Field("explicit", _EXPLICIT),
+    Field("may_wait_ms", _MS),
     conflicts=_of_policy,
 )
 SCHEMA = _POLICY.schema

@@ -1024,6 +1024,6 @@ def needing(command: Register | Command) -> int:
         return SchemaOf.sync_rights
     elif type(command) is Expect and command.was is not msgspec.UNSET:
         return SchemaOf.guarded_expectations
-    elif type(command) is SetPolicy and command.policy and newer_fields(command.policy):
-        return SchemaOf.newer_policy_fields
+    elif type(command) is SetPolicy and command.policy:
+        return max(newer_fields(command.policy).values(), default=command.schema)
     return command.schema

@@ -251,6 +251,8 @@ class SchemaOf:
     replacements = _Rule(
         15, "a service is healthy once its dead instances are replaced"
     )
+    # An older replica would drop this field of a policy.
+    allowed_waits = _Gate(15, "policies with `may_wait_ms`")
 
 
 _FEATURES = {n: one for n, one in vars(SchemaOf).items() if isinstance(one, _Gate)}

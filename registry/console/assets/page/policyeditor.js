@@ -155,6 +155,8 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
           : mine && html`<p class="dim">These routes have no fields here: change them as JSON below, or a release with <code>registry canary</code>.</p>`}
         <${Field} name="timeout_ms" label="Timeout of each try (ms)" inputmode="numeric" value=${mine?.timeout_ms || ""} disabled=${!mine}
           placeholder="none" changed=${(typed) => change("timeout_ms", number(typed) || undefined)} />
+        <${Field} name="may_wait_ms" label="Long polls may wait (ms)" inputmode="numeric" value=${mine?.may_wait_ms || ""} disabled=${!mine}
+          placeholder="no long polls" changed=${(typed) => change("may_wait_ms", number(typed) || undefined)} />
         ${choice("breaker.mode", "Circuit breaker", MODES)}
         ${NUMBERS.map(([field, label, hint]) => html`
           <${Field} key=${field} name=${field} label=${label} hint=${hint} inputmode="numeric" value=${valueAt(mine, field) ?? ""} disabled=${!mine}

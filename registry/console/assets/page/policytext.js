@@ -104,7 +104,7 @@ function breakerText({ mode, consecutive_errors: errors, consecutive_connect_err
   return `An instance is ejected if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
 }
 
-function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: timeout, explicit = [] }) {
+function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: timeout, may_wait_ms: mayWait, explicit = [] }) {
   const told = [...routeTexts(routes), PICKS[balancing.policy], ZONES[balancing.zone]];
   if (balancing.slow_start_ms) told.push(`A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.`);
   told.push(breakerText(breaker));
@@ -115,6 +115,7 @@ function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: ti
   if (failover.length) told.push(`If no instance is left, calls go to ${failover.join(", then to ")}.`);
   told.push(retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls.");
   if (timeout) told.push(`Each try waits up to ${seconds(timeout)} for the response headers.`);
+  if (mayWait) told.push(`A call may wait ${seconds(mayWait)} for its response before it counts as hung.`);
   if (explicit.length) told.push(`Callers follow ${explicit.join(" and ")} even with default values.`);
   return told.filter(Boolean);
 }

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.model import MetadataValue, ServiceName
+from registry.state.catalog.rules import SchemaOf
 
 
 class ZoneUse(StrEnum):
@@ -174,6 +175,9 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # The ``OptIn`` parts that callers must follow even if the policy has the default
     # values for them. Sorted.
     explicit: tuple[str, ...] = ()
+    # How long a call may wait without counting as hung, as a long poll does. Only the
+    # replicas use it.
+    may_wait_ms: int = 0
 
 
 DEFAULT = Policy()
@@ -195,19 +199,29 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
     return replace(policy.retry, budget_pct=DEFAULT.retry.budget_pct) != DEFAULT.retry
 
 
-def newer_fields(policy: Policy) -> list[str]:
-    """Return the names of the features of schema 14 that a policy uses."""
-    used = {
-        "timeout_ms": policy.timeout_ms,
-        "explicit": policy.explicit,
-        "breaker.compare": not policy.breaker.compare,
-        "the strategy adaptive": policy.balancing.policy == "adaptive",
+def newer_fields(policy: Policy) -> dict[str, int]:
+    """Return the later features that a policy uses, each with the schema it needs."""
+    by_schema: dict[int, dict[str, object]] = {
+        SchemaOf.newer_policy_fields: {
+            "timeout_ms": policy.timeout_ms,
+            "explicit": policy.explicit,
+            "breaker.compare": not policy.breaker.compare,
+            "the strategy adaptive": policy.balancing.policy == "adaptive",
+        },
+        SchemaOf.allowed_waits: {"may_wait_ms": policy.may_wait_ms},
     }
-    return [name for name, is_used in used.items() if is_used]
+    return {
+        name: schema
+        for schema, used in by_schema.items()
+        for name, is_used in used.items()
+        if is_used
+    }
 
 
 def for_callers(policy: Policy) -> Policy | None:
-    """Return None for a policy that has only defaults: callers need not get it."""
+    """Return what callers follow of a policy, or None if that has only defaults."""
+    if policy.may_wait_ms:
+        policy = replace(policy, may_wait_ms=0)
     return None if policy == DEFAULT else policy
 
 

@@ -89,7 +89,8 @@ def is_reordered(before: Policy, after: Policy) -> bool:
 
 def changed_fields(before: Policy, after: Policy) -> Iterator[ChangedField]:
     """Yield the differences outside the routes and the failover."""
-    for name in ("balancing", "breaker", "retry", "timeout_ms", "explicit"):
+    names = ("balancing", "breaker", "retry", "timeout_ms", "explicit", "may_wait_ms")
+    for name in names:
         yield from _changed(name, getattr(before, name), getattr(after, name))
 
 
