@@ -39,7 +39,7 @@ from registry.selection.outliers import (
 )
 from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
-from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.causes.cause_texts import BreakerCause, with_first
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
@@ -295,6 +295,8 @@ class CircuitBreaker:
             limit_ms = settings.half_open_timeout_ms
         elif before is HALF_OPEN and after is OPEN and record is not None:
             limit_ms = record.limit_ms
+        if record is not None and before is not CLOSED and after is not CLOSED:
+            cause = with_first(cause, record.cause)
         cause = cause[:MAX_CAUSE_LENGTH]
         return Step(event, before, after, cause, ejections, open_ms, permits, limit_ms)
 

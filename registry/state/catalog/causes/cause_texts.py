@@ -62,7 +62,7 @@ UNHEALTHY_TOO_LONG = "deregistered: unhealthy for"
 LEFT_SOURCE = "deregistered: the source of the sync"
 SYNC_REMOVED = "deregistered: the sync"
 
-# Separates the cause of an expiry from the previous cause; see ``with_former``.
+# Separates a cause from an earlier one; see ``with_former`` and ``with_first``.
 BEFORE = "; before: "
 
 # The problems that a sync reports for a copy that is starting or stopping. Such a copy
@@ -237,6 +237,11 @@ def expired_again(after_s: float) -> str:
 def with_former(cause: str, former: str) -> str:
     """Return a cause together with the one that it replaces."""
     return f"{cause}{BEFORE}{former}"[:MAX_CAUSE_LENGTH]
+
+
+def with_first(cause: str, former: str) -> str:
+    """Return the next cause of a breaker, together with why it first opened."""
+    return with_former(cause, former.rpartition(BEFORE)[2])
 
 
 def by_source(problem: str, status: Status = Status.UNHEALTHY) -> str:

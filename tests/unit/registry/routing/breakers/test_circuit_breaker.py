@@ -5,6 +5,7 @@ import pytest
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, TRANSITIONS, Event, Step
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings, Window
@@ -13,6 +14,7 @@ SETTINGS = BreakerSettings()
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 FORCED_OPEN, DISABLED = BreakerState.FORCED_OPEN, BreakerState.DISABLED
 MONITOR = BreakerState.MONITOR
+FIRST = "; before: 5 errors in a row"
 
 
 class Followed:
@@ -44,6 +46,7 @@ class Followed:
         assert step is not None
         self.follow(
             step.after,
+            cause=step.cause,
             open_ms=step.open_ms,
             ejections=step.ejections,
             limit_ms=step.limit_ms,
@@ -54,15 +57,14 @@ class Followed:
         self,
         state: BreakerState,
         *,
+        cause: str = "as told",
         ejections: int = 0,
         open_ms: int = 0,
         limit_ms: int = 0,
     ) -> None:
         """Follow a record with a new epoch."""
         epoch = self.breaker.epoch + 256
-        record = Breaker(
-            state, "as told", 0, epoch, ejections, open_ms, limit_ms=limit_ms
-        )
+        record = Breaker(state, cause, 0, epoch, ejections, open_ms, limit_ms=limit_ms)
         assert self.breaker.follow(record, self.now_s)
 
     def due_step(self) -> Step:
@@ -283,7 +285,10 @@ def test_it_stays_open_for_its_full_time() -> None:
     assert followed.look() is None
 
     step = followed.due_step()
-    assert (step.after, step.cause) == (HALF_OPEN, "the waiting time ended after 5.0 s")
+    assert (step.after, step.cause) == (
+        HALF_OPEN,
+        f"the waiting time ended after 5.0 s{FIRST}",
+    )
     assert step.permits == 3
 
 
@@ -346,7 +351,7 @@ def test_a_passed_check_ends_the_back_off_but_not_open_ms() -> None:
     assert followed.breaker.due_s() == followed.now_s
     step = followed.step()
     assert (step.event, step.after) == (Event.CHECKED, HALF_OPEN)
-    assert step.cause == "a health check passed after 5.1 s"
+    assert step.cause == "a health check passed after 5.1 s; before: as told"
     assert step.ejections == 4
 
 
@@ -378,7 +383,26 @@ def test_one_failed_trial_call_opens_it_again() -> None:
     step = followed.step()
     assert (step.event, step.after) == (Event.FAILED, OPEN)
     assert (step.ejections, step.open_ms) == (2, 10_000)
-    assert step.cause == "1 of 3 trial calls failed"
+    assert step.cause == f"1 of 3 trial calls failed{FIRST}"
+
+
+def test_the_first_cause_stays_until_it_closes() -> None:
+    followed = Followed()
+    followed.half_open()
+    for _ in range(10):
+        followed.hear(Counts(ok=1))
+        steps = [followed.due_step()]
+        followed.hear(Counts(errors=1))
+        steps += [followed.step(), followed.due_step()]
+
+        assert [step.after for step in steps] == [HALF_OPEN, OPEN, HALF_OPEN]
+        for step in steps:
+            assert step.cause.endswith(FIRST)
+            assert step.cause.count("before") == 1
+            assert kind_of(step.cause) is CauseKind.BREAKER
+
+    followed.hear(Counts(ok=3))
+    assert followed.step().cause == "3 of 3 trial calls passed"
 
 
 def test_slow_trial_calls_open_it_again() -> None:
@@ -388,7 +412,7 @@ def test_slow_trial_calls_open_it_again() -> None:
 
     step = followed.step()
     assert step.after is OPEN
-    assert step.cause == "100 % of 3 trial calls were slow; the limit is 90 %"
+    assert step.cause == f"100 % of 3 trial calls were slow; the limit is 90 %{FIRST}"
 
 
 def test_calls_of_another_epoch_do_not_count() -> None:
@@ -407,7 +431,7 @@ def test_a_new_round_of_trial_calls_follows_a_timeout() -> None:
 
     step = followed.due_step()
     assert (step.event, step.after, step.permits) == (Event.OVER, HALF_OPEN, 3)
-    assert step.cause == "2 of 3 trial calls passed; waiting for more"
+    assert step.cause == f"2 of 3 trial calls passed; waiting for more{FIRST}"
     assert followed.now_s == began_s + 10.0 + LATE_S
     followed.hear(Counts(ok=1))
     assert followed.step().after is CLOSED
