@@ -88,6 +88,8 @@ async def test_routes_and_breakers_work_across_versions(
     policies = {"plain": {}}
     if not of_replicas or SCHEMAS[release] >= SchemaOf.newer_policy_fields:
         policies["new"] = POLICY
+    if not of_replicas:
+        policies["polled"] = {"may_wait_ms": 60_000}
 
     async with sick_site(tmp_path, tree=of_replicas) as site:
         cases = {}
