@@ -86,7 +86,6 @@ from registry.replication.readiness import reasons
 from registry.replication.supervise import supervise
 from registry.routing.callers.reporter import CallerReporter
 from registry.routing.canaries.versions import Versions
-from registry.routing.traffic.meter import TrafficMeter
 from registry.state.catalog.commands import SCHEMA
 from registry.support.kubernetes.pod import Pod
 from registry.support.private_apis.required_names import check_aiohttp
@@ -507,7 +506,7 @@ class RegistryNode:
         machine, refusals = self.replication.machine, Refusals()
         hosts = HostAddresses(shared.catalog, shared.pacer)
         shared.listen(hosts)
-        traffic = TrafficMeter(shared)
+        traffic = self.routing.traffic
         versions = Versions(shared, traffic, self._config.load_balancing.strategy)
         return Context(
             **vars(shared),

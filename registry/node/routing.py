@@ -22,6 +22,7 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.routing.policies.policies import Policies
 from registry.routing.traffic.counter import CallCounter
+from registry.routing.traffic.meter import TrafficMeter
 from registry.state.catalog.commands import Key
 
 
@@ -57,8 +58,10 @@ class Routing:
             strategy=strategy,
             is_skipped=self._gatherer.is_skipped,
         )
-        self.counter = CallCounter(context)
-        self.reports = Reports(context, leases, self._gatherer, self.counter)
+        self.counter, self.traffic = CallCounter(context), TrafficMeter(context)
+        self.reports = Reports(
+            context, leases, self._gatherer, self.counter, self.traffic
+        )
         self.reports.measured = self.picker.pools.measured
         self.policies = Policies(context)
         self.breakers = BreakerControl(context)

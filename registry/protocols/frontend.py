@@ -1,6 +1,6 @@
 """What a protocol gets from its replica, and what the replica asks of it."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import Any, Protocol
@@ -116,31 +116,12 @@ class Context(ServerContext):
 def _traffic_of(context: Context, client: Client) -> AddTraffic:
     said, token, address = client
 
-    def add(
-        service: str,
-        calls: int,
-        errors: int,
-        sample: Sequence[float],
-        server_errors: int,
-        given_up: int,
-        hung: int,
-        timeouts: int,
-    ) -> None:
+    def add(service: str, *, calls: int, errors: int, **more: Any) -> None:
         # A client that picks from its own list sends nothing but reports.
         context.lookups.note_found((service, PICK, said, token), address)
-        if errors + given_up < calls:
+        if errors + more.get("given_up", 0) < calls:
             context.reports.note_success(service, client)
-        context.traffic.add(
-            service,
-            client,
-            calls=calls,
-            errors=errors,
-            latencies_ms=sample,
-            server_errors=server_errors,
-            given_up=given_up,
-            hung=hung,
-            timeouts=timeouts,
-        )
+        context.traffic.add(service, client, calls=calls, errors=errors, **more)
 
     return add
 

@@ -311,12 +311,12 @@ async def connected(attempts: Attempts, connecting: Awaitable[T]) -> T:
 
     try:
         async with asyncio.timeout(None) as span:
-            attempts.call.on_overdue = end_early
+            attempts.call.on_late = end_early
             return await connecting
     except TimeoutError as error:
         raise connect_error(error) from None
     finally:
-        attempts.call.on_overdue = None
+        attempts.call.on_late = None
 
 
 def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:

@@ -22,6 +22,8 @@ ALONE_S = 1.0
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
 # A wait of about this time may be a long poll, which some callers always give up.
 LONG_POLL_S = 20.0
+# No call is overdue sooner. Callers report so often that overdue calls still wait.
+MIN_OVERDUE_S, WAITING_EACH_S = 10.0, 5.0
 
 _IDS = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*")
 
@@ -46,6 +48,14 @@ class HungCalls:
         """Note a success."""
         self._successes.append((took_s, instance, path))
         self._given_up = 0
+
+    def is_overdue(self, waited_s: float, limit_s: float) -> bool:
+        """Judge a call that still waits. ``limit_s`` comes from the registry.
+
+        This caller sees sooner than the registry that successes have become slow.
+        """
+        slowest_s = max(self._successes, default=(0.0,))[0]
+        return waited_s >= max(limit_s, TIMES_SLOWEST * slowest_s)
 
     def has_hung(
         self,

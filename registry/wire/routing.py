@@ -136,6 +136,8 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     forwarded: int = 0
     # Their picks have been reported before.
     duplicates: int = 0
+    # For reports with counts: after how long a call is overdue, by service.
+    overdue_ms: dict[str, int] | UnsetType = UNSET
 
     def __add__(self, other: "ReportAnswer") -> "ReportAnswer":
         return ReportAnswer(

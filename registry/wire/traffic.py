@@ -24,7 +24,9 @@ class Traffic(Struct, frozen=True):
     """The reported calls of the last minute. Latencies are null if none was given.
 
     `given_up_ratio` is the share of calls that their callers gave up. They are not
-    among the errors.
+    among the errors. `commonest_error` says how most bad calls ended: with a status
+    such as `500` or `5xx`, or as `refused`, `timeout`, `reset`, `hung` or
+    `no_instance`. It is empty if none did, and for versions and instances.
     """
 
     calls_per_second: Essential[float]
@@ -33,6 +35,7 @@ class Traffic(Struct, frozen=True):
     p95_ms: float | None
     p99_ms: float | None
     given_up_ratio: float = 0.0
+    commonest_error: str = ""
 
 
 class InstanceTraffic(Struct):

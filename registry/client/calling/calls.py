@@ -24,6 +24,7 @@ from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
+from registry.client.picking.avoidance import HANGS_S
 from registry.client.picking.call_state import CallState
 from registry.client.picking.outcomes import (
     CANCELLED,
@@ -32,8 +33,11 @@ from registry.client.picking.outcomes import (
     HUNG_TIMEOUT,
     IGNORED,
     NOT_CONNECTED,
+    OVERDUE,
     RESET,
     SUCCESS,
+    UNJUDGED,
+    WAITING,
     ends_a_wait,
     outcome_of,
     status_in,
@@ -48,19 +52,16 @@ from registry.client.picking.picks import (
 from registry.client.watching.list_files import SavedList
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
+from registry.selection.hung_calls import WAITING_EACH_S
 from registry.selection.results import PASSED, Meaning, key_hash_of, meaning_of
 from registry.selection.retries import ExpectedRetries
 from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import NO_INSTANCE
 from registry.support.names.remote_names import datacenter_of
 
-# A call that has no response after this time is reported as if its caller had given up,
-# although the call keeps running.
-HANGS_S = 30.0
-# A call is overdue after OVERDUE_S without a response. The client then reads the
-# service's list again, as the instance may have moved. It looks for overdue calls every
-# OVERDUE_EVERY_S.
-OVERDUE_S, OVERDUE_EVERY_S = 1.0, 0.5
+# A call is late after LATE_S without a response. The client then reads the service's
+# list again, as the instance may have moved. It looks for late calls every LOOK_EACH_S.
+LATE_S, LOOK_EACH_S = 1.0, 0.5
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
 # The most names that are looked up concurrently. If their replica fails, the retry
@@ -100,19 +101,13 @@ class Choice(TypedDict, total=False):
 class Call(CallState):
     """One call in progress."""
 
-    # True for a trial call. Its instance is ejected by the circuit breaker, and
-    # therefore not listed.
-    is_trial = False
     # ``is_first`` is False for a retry. ``key_hash`` is the hash of the routing key. It
     # is set only for a first try, and only if the service has several versions.
     is_first, key_hash = True, 0
-    # What was already reported when the call had waited for ``HANGS_S``.
     # ``was_compared``: it was counted as given up in its version's statistics.
-    # ``was_hung``: it was reported as hung.
-    was_compared = was_hung = False
-    was_overdue = False
-    # Called again and again on the client's loop while the call is overdue.
-    on_overdue: Callable[[], None] | None = None
+    was_compared = was_late = False
+    # Called again and again on the client's loop while the call is late.
+    on_late: Callable[[], None] | None = None
 
     def __init__(self, instance: Instance, view: View) -> None:
         super().__init__(instance)
@@ -143,11 +138,10 @@ class Calls:
         # In an application, the HTTP library's instrumentation makes the CLIENT span.
         self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
-        # The running calls that have not yet waited for ``HANGS_S``, and when to check
-        # them next.
-        self._running: dict[Call, bool] = {}
-        self._next_look_s = 0.0
-        self._overdue_timer: asyncio.TimerHandle | None = None
+        # The running calls, and when to report next that some still wait.
+        self._running: dict[Call, None] = {}
+        self._report_s = 0.0
+        self._timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
         # How many calls the caller has abandoned, for metrics. A call that had hung
         # counts only under ``HUNG``, and not also under ``GIVEN_UP``.
@@ -220,8 +214,8 @@ class Calls:
     async def close(self) -> None:
         """Forget all views. Closing them is left to the feed that updates them."""
         self._views.clear()
-        if self._overdue_timer is not None:
-            self._overdue_timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         beginning = list(self._beginning.values())
         for task in beginning:
             task.cancel()
@@ -253,29 +247,59 @@ class Calls:
         if len(self._views) >= MAX_VIEWS:
             self._close_longest_unused()
         self._views[name] = view
-        self._reporter.start()
-        self._trials.start()
-        if self._overdue_timer is None:
-            self._find_overdue()
+        self.start()
         return view
 
-    def _find_overdue(self) -> None:
-        """Run the callbacks for overdue calls, and schedule the next check.
+    def start(self) -> None:
+        """Start the background work, on the running loop."""
+        self._reporter.start()
+        self._trials.start()
+        if self._timer is None:
+            self._find_late()
 
-        When a machine drops packets, its calls do not fail for a long time. So an
-        overdue call also makes the client read the list again.
+    def _find_late(self) -> None:
+        """Handle the calls that still wait, and schedule the next check.
+
+        When a machine drops packets, its calls do not fail for a long time. So a late
+        call also makes the client read the list again.
         """
         loop, now_s = asyncio.get_running_loop(), time.monotonic()
-        self._overdue_timer = loop.call_later(
-            OVERDUE_EVERY_S, self._find_overdue, context=Context()
-        )
+        self._timer = loop.call_later(LOOK_EACH_S, self._find_late, context=Context())
+        if is_due := now_s >= self._report_s:
+            self._report_s = now_s + WAITING_EACH_S - now_s % WAITING_EACH_S
         for call in self._running.copy():
-            if call.waited_s(now_s) >= OVERDUE_S:
-                if not call.was_overdue:
-                    call.was_overdue = True
+            if (waited_s := call.waited_s(now_s)) >= LATE_S:
+                if not call.was_late:
+                    call.was_late = True
                     call.view.on_failure(call.service)
-                if call.on_overdue is not None:
-                    call.on_overdue()
+                if call.on_late is not None:
+                    call.on_late()
+            if waited_s >= WAITING_EACH_S:
+                self._report_waiting(call, waited_s, is_due=is_due)
+
+    def _report_waiting(self, call: Call, waited_s: float, *, is_due: bool) -> None:
+        """Report a call that may never end.
+
+        The statistics that compare versions count it as given up after ``HANGS_S``. If
+        it succeeds later, they do not count it again. The reason is long polls: an old
+        version would already have many late successes while a new canary had none yet,
+        so the canary would look worse. A late failure does count.
+        """
+        limit_s = self._reporter.overdue_s.get(call.service, 0.0)
+        name = name_of(call.instance)
+        count = partial(self._reporter.count, call.service, name, key=call.key)
+        if not call.is_overdue and call.view.is_overdue(call, limit_s):
+            call.is_overdue = True
+            self.abandoned[HUNG] += 1
+            count(OVERDUE)
+        if is_due and not limit_s:
+            count(UNJUDGED)
+        elif is_due and call.is_overdue and waited_s >= limit_s:
+            count(WAITING)
+        is_compared = call.is_first and call.view.has_several_versions
+        if is_compared and waited_s >= HANGS_S and not call.was_compared:
+            call.was_compared = True
+            count(CANCELLED, first=FirstTry("given_up", call.key_hash))
 
     def _close_longest_unused(self) -> None:
         for view in sorted(
@@ -415,9 +439,7 @@ class Calls:
             call.is_first = not self._is_retry(exclude)
         if call.is_first and view.has_several_versions:
             call.key_hash = key_hash_of(call.key)
-        self._running[call] = True
-        if call.began_s >= self._next_look_s:
-            self._count_hanging()
+        self._running[call] = None
         view.began(instance, call)
         has_waited = False
         try:
@@ -465,12 +487,12 @@ class Calls:
                 view.on_failure(view.name)
             self._retries.add(instance.address)
             outcome = _reported(call, outcome, meaning)
-            if outcome in self.abandoned:
+            if outcome in self.abandoned and not call.is_overdue:
                 self.abandoned[outcome] += 1
         is_counted = call.was_compared and meaning in ("ok", "given_up")
         is_compared = call.is_first and meaning != "ignored" and not is_counted
         first = FirstTry(meaning, call.key_hash, status) if is_compared else None
-        if permit:
+        if permit and not call.is_overdue:
             self._trials.ended(
                 view, permit, outcome, took_s, first, is_slow=call.is_slow
             )
@@ -484,37 +506,15 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            is_excused=call.is_excused,
+            # Breakers have counted an overdue call, unless the registry is too old.
+            is_excused=call.is_excused
+            or (call.is_overdue and view.name in self._reporter.overdue_s),
             key=call.key,
+            status=status,
         )
 
     def _is_retry(self, exclude: Collection[str]) -> bool:
         return isinstance(exclude, Tried) or self._retries.take(addresses_of(exclude))
-
-    def _count_hanging(self) -> None:
-        """Report the calls that have waited for ``HANGS_S``, as they may never end.
-
-        The statistics that compare versions count such a call as given up. If the call
-        succeeds later, they do not count it again. The reason is long polls: an old
-        version would already have many late successes while a new canary had none yet,
-        so the canary would look worse. A late failure does count.
-        """
-        now_s = time.monotonic()
-        self._next_look_s = now_s + HANGS_S / 10
-        for call in self._running.copy():
-            # Only the thread that removes the entry counts the call.
-            if call.waited_s(now_s) >= HANGS_S and self._running.pop(call, False):
-                call.was_compared = call.is_first and call.view.has_several_versions
-                call.was_hung = call.view.hangs(call)
-                self.abandoned[HUNG] += call.was_hung
-                first = FirstTry("given_up", call.key_hash)
-                self._reporter.count(
-                    call.service,
-                    name_of(call.instance),
-                    HUNG if call.was_hung else CANCELLED,
-                    first=first if call.was_compared else None,
-                    key=call.key,
-                )
 
     def _pick(
         self, view: View, choice: Choice, tags: Tags, wait_s: float
@@ -573,7 +573,7 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
     The report carries no HTTP status, so the outcome alone must tell the registry
     whether the call has failed.
     """
-    if meaning == "given_up" and not call.was_hung:
+    if meaning == "given_up":
         return HUNG if call.has_hung else GIVEN_UP
     if meaning != "failed":
         return SUCCESS if meaning == "client_error" else CANCELLED

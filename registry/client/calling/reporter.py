@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from registry.client.asking.asker import Asker
+from registry.client.asking.asker import Asker, decoded
 from registry.client.background import in_background
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
@@ -28,11 +28,16 @@ from registry.client.picking.outcomes import (
     HUNG,
     HUNG_TIMEOUT,
     IGNORED,
+    OVERDUE,
     RESET,
     SUCCESS,
+    UNJUDGED,
+    WAITING,
 )
 from registry.client.picking.picks import key_of
-from registry.selection.results import Meaning, key_hash_of
+from registry.selection.hung_calls import MIN_OVERDUE_S, TIMES_SLOWEST
+from registry.selection.results import FIRST_ERROR_STATUS, Meaning, key_hash_of
+from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import NO_INSTANCE
 
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
@@ -61,7 +66,10 @@ _FIELDS = {
     "connect_error": "connect_error",
     HUNG: "hung",
     HUNG_TIMEOUT: "timeout",
+    OVERDUE: "overdue",
 }
+# These other outcomes are reported, too.
+_NEUTRAL = (IGNORED, GIVEN_UP, WAITING, UNJUDGED)
 # Timeout for the last report, when the client closes. It leaves room for one connect
 # timeout.
 CLOSE_S = 1.5
@@ -120,6 +128,10 @@ class Counts(msgspec.Struct, omit_defaults=True):
     given_up: int = 0
     hung: int = 0
     hung_timeouts: int = 0
+    overdue: int = 0
+    waiting: int = 0
+    longest_ms: int = 0
+    error_status: int = 0
     excused: int = 0
     # The hash of the routing key if all these calls had the same key; otherwise 0.
     key_hash: int = 0
@@ -140,7 +152,13 @@ class Counts(msgspec.Struct, omit_defaults=True):
         self.connect_error += other.connect_error
         self.hung += other.hung
         self.hung_timeouts += other.hung_timeouts
+        self.overdue += other.overdue
         self.excused += other.excused
+        self.error_status = other.error_status or self.error_status
+
+
+class _Response(msgspec.Struct):
+    overdue_ms: dict[str, int] = {}
 
 
 @dataclass(slots=True)
@@ -159,6 +177,8 @@ class _InstanceCounts:
     calls: int = 0
     ignored: int = 0
     given_up: int = 0
+    waiting: int = 0
+    longest_ms: int = 0
     # The sequence number of the last successful call.
     last_success: int = 0
     # A random sample of the calls: the sequence number, latency and key hash of each.
@@ -198,6 +218,7 @@ class _InstanceCounts:
             since.key_hash = key_hash_of(self.since_key)
         found = [before, since] if before.ok and since else [since or before]
         found[0].ignored, found[0].given_up = self.ignored, self.given_up
+        found[0].waiting, found[0].longest_ms = self.waiting, self.longest_ms
         if self.by_key:
             found[0].first_tries = tuple(self.by_key.values())
         return found
@@ -229,11 +250,12 @@ class Tally:
         first: FirstTry | None = None,
         is_excused: bool = False,
         key: str = "",
+        status: int = 0,
     ) -> bool:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
         is_neutral = name is None and outcome != SUCCESS
-        if is_neutral and first is None and outcome not in (IGNORED, GIVEN_UP):
+        if is_neutral and first is None and outcome not in _NEUTRAL:
             return False
         entry = self._entries.get((service, instance))
         if entry is None:
@@ -247,12 +269,16 @@ class Tally:
         usual_s = FAILURE_S if len(self._entries) > MAX_INSTANCES else SUCCESS_S
         if first is not None:
             entry.add_first(first)
+        if TIMES_SLOWEST * took_s > MIN_OVERDUE_S:
+            took_ms = int(1_000 * min(took_s, MAX_LATENCY_S))
+            entry.longest_ms = max(entry.longest_ms, took_ms)
         if is_neutral:
             entry.ignored += outcome == IGNORED
             entry.given_up += outcome == GIVEN_UP
+            entry.waiting += outcome == WAITING
             return self._is_sooner(now_s + usual_s)
         is_made = instance != NO_INSTANCE
-        if is_made and outcome != HUNG:
+        if is_made and outcome not in (HUNG, OVERDUE):
             entry.measured(took_s, first.key_hash if first else 0)
         if name is None:
             entry.last_success = entry.calls
@@ -271,6 +297,8 @@ class Tally:
         entry.since.unanswered += outcome == RESET
         entry.since.hung_timeouts += outcome == HUNG_TIMEOUT
         entry.since.excused += is_excused
+        if FIRST_ERROR_STATUS <= status < 600:
+            entry.since.error_status = status
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))
@@ -301,6 +329,8 @@ class Reporter:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._tally = Tally()
+        # After how long a call is overdue, by service, as a replica has last said.
+        self.overdue_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._has_warned = False
         # The unsent parts of a report. They are kept here because ``close`` may cancel
         # the task between two parts.
@@ -330,6 +360,7 @@ class Reporter:
         first: FirstTry | None = None,
         is_excused: bool = False,
         key: str = "",
+        status: int = 0,
     ) -> None:
         """Count one call, without blocking."""
         with self._lock:
@@ -343,6 +374,7 @@ class Reporter:
                 first=first,
                 is_excused=is_excused,
                 key=key,
+                status=status,
             )
         if is_sooner and self._loop is not None:
             # The loop is closed, so the last report has been sent.
@@ -392,7 +424,9 @@ class Reporter:
 
     async def _post(self, counts: list[Counts]) -> None:
         try:
-            await self._asker.report("/report", {"reports": counts})
+            response = await self._asker.report("/report", {"reports": counts})
+            for service, ms in decoded(response, _Response).overdue_ms.items():
+                self.overdue_s.put(service, ms / 1_000)
         except RegistryError as error:
             _log.debug("A report of calls was not accepted: %s", error)
             # Warn once if the token lacks the permission to report. If the replica

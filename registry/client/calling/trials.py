@@ -23,7 +23,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from urllib.parse import quote, urlencode
 from weakref import WeakKeyDictionary
 
@@ -90,9 +90,6 @@ class Permit:
 class _Service:
     permit: Permit | None = None
     asks_from_s: float = 0.0
-    # The instances with a trial call in progress. An instance that hangs gets no second
-    # trial call.
-    busy: set[str] = field(default_factory=set)
 
 
 # A trial call with its outcome, and its latency in seconds.
@@ -157,7 +154,6 @@ class Trials:
             permit, service.permit = service.permit, None
             if permit and now_s < permit.until_s and permit.instance in half_open:
                 if is_suitable(permit.instance):
-                    service.busy.add(key_of(permit.instance))
                     return permit
                 service.permit = permit
             elif not is_quiet:
@@ -177,8 +173,7 @@ class Trials:
             return
         if len(half_open) > MAX_CANDIDATES:
             half_open = tuple(_random.sample(half_open, MAX_CANDIDATES))
-        idle = (one for one in half_open if key_of(one) not in service.busy)
-        if suitable := list(filter(is_suitable, idle)):
+        if suitable := list(filter(is_suitable, half_open)):
             if is_planned:
                 self._planned[view] = at_s, suitable
             else:
@@ -202,8 +197,6 @@ class Trials:
         and late calls go into the regular batched report, which names the instance by
         its address. So do calls that the caller cancelled or gave up.
         """
-        with self._lock:
-            self._services[view].busy.discard(key_of(permit.instance))
         ended = view, permit, outcome, took_s, first
         is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s
         if is_slow or is_late or outcome in (CANCELLED, GIVEN_UP, HUNG):
@@ -271,8 +264,7 @@ class Trials:
     async def _ask(self, view: View, instances: list[Instance]) -> None:
         with self._lock:
             service = self._services.setdefault(view, _Service())
-            idle = [one for one in instances if key_of(one) not in service.busy]
-            known = {(one.host, one.port): one for one in idle if one in view.half_open}
+            known = {(i.host, i.port): i for i in instances if i in view.half_open}
             if not known or service.permit:
                 service.asks_from_s = 0.0
                 return

@@ -8,6 +8,7 @@ Without asyncio, use ``RegistryTransport``, ``httpx.Client`` and ``Registry``. A
 instance is picked for each request, and the outcome is reported.
 """
 
+import math
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, contextmanager
@@ -26,6 +27,7 @@ from registry.client.integrations.cookies import ServiceCookies
 from registry.client.integrations.target import SCHEME, host_header, refuse
 from registry.client.picking.outcomes import outcome_of
 from registry.client.watching.view import View
+from registry.selection.hung_calls import MIN_OVERDUE_S
 
 
 class AsyncRegistryTransport(httpx.AsyncBaseTransport):
@@ -249,7 +251,12 @@ def _addressed(
         timeout[step] = attempts.limited_s(attempts.answer_s(timeout.get(step)))
     timeout["connect"] = attempts.limited_s(attempts.connect_s)
     stream = request.stream
-    if not isinstance(stream, httpx.ByteStream) or sum(map(len, stream)) > PIECE_BYTES:
+    if (timeout.get("pool") or math.inf) >= MIN_OVERDUE_S:
+        call.sent_s = math.inf  # The upload tells when it has a connection.
+    is_short = (
+        isinstance(stream, httpx.ByteStream) and sum(map(len, stream)) <= PIECE_BYTES
+    )
+    if call.sent_s or not is_short:
         stream = _Upload(stream, call)
     return httpx.Request(
         request.method,

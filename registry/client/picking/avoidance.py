@@ -4,10 +4,12 @@
       ^                                          ^--------- it fails ----------'|
       '------------------------------------------------------ it passes --------'
 
-A caller may wait long before it gives up. So *overdue* calls count as consecutive
+A caller may wait long before it gives up. So *late* calls count as consecutive
 failures until the instance's next success. They are not reported. They move routing
 keys to other instances only after a call has really failed, so that a short pause moves
-no keys.
+no keys. While a trial call waits, its instance gets no other call, whichever breaker
+has ejected it. Otherwise trial calls would take all workers of a caller without a
+timeout.
 
 The peers of an instance are the other instances that this caller has called. Without
 peers, the caller avoids nothing. The caller forgets an instance while the registry's
@@ -44,7 +46,10 @@ from registry.state.catalog.policies.policy import (
     max_ejected,
 )
 
-OVERDUE_S, MAX_OVERDUE = 0.5, 64
+LATE_S, MAX_LATE = 0.5, 64
+# After this time, a call that may be a long poll or a quiet stream is compared with the
+# calls to other instances.
+HANGS_S = 30.0
 # The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.
 MAX_WAIT_S = 30.0
 # An ejection lasts at least this many times as long as the failed or slow call took (up
@@ -73,9 +78,9 @@ class _Record:
     # Otherwise infinity.
     given_up_s: float = math.inf
 
-    def overdue(self, now_s: float) -> list[CallState]:
-        oldest = list(islice(self.waiting, MAX_OVERDUE))
-        return [call for call in oldest if call.waited_s(now_s) >= OVERDUE_S]
+    def late(self, now_s: float) -> list[CallState]:
+        oldest = list(islice(self.waiting, MAX_LATE))
+        return [call for call in oldest if call.waited_s(now_s) >= LATE_S]
 
 
 @dataclass(slots=True, eq=False)
@@ -105,6 +110,8 @@ class Avoidance:
         self._entries: Mapping[str, Entry] = {}
         self._records: dict[str, _Record] = {}
         self._ejections: dict[str, _Ejection] = {}
+        # The latest trial call of each instance, until it ends.
+        self._trials: dict[str, CallState] = {}
         self._hung_calls = HungCalls()
         self._keys = ServiceKeys()
         self._passed_s = -math.inf
@@ -136,7 +143,17 @@ class Avoidance:
         """
         found = {k: e for k, e in self._ejections.copy().items() if now_s < e.until_s}
         self.changes_s = min((one.until_s for one in found.values()), default=math.inf)
-        return {key: one.is_proven for key, one in found.items()}
+        if awaited := dict.fromkeys(filter(self.awaits_trial, [*self._trials]), True):
+            self.changes_s = min(self.changes_s, now_s + LATE_S)
+        return awaited | {key: one.is_proven for key, one in found.items()}
+
+    def awaits_trial(self, key: str) -> bool:
+        """True if a trial call to this registration still waits for its response."""
+        call = self._trials.get(key)
+        entry = call and not call.outcome and self._entries.get(call.instance.address)
+        return bool(
+            call and entry and entry.instance.service_id == call.instance.service_id
+        )
 
     def begins_row(self, key: str) -> bool:
         """True if the instance has just failed for the second time in a row.
@@ -149,6 +166,8 @@ class Avoidance:
     def began(self, key: str, call: CallState) -> None:
         """Note the start of a call."""
         now_s = call.began_s
+        if call.is_trial:
+            self._trials[key] = call
         if (record := self._records.get(key)) is None:
             if not self._judges(call.instance):
                 return
@@ -159,12 +178,22 @@ class Avoidance:
             if now_s >= ejection.until_s:
                 wait_s = max(ejection.wait_s, min(2 * ejection.wait_s, MAX_WAIT_S))
                 ejection.wait_s, ejection.until_s = wait_s, now_s + wait_s
+                self._trials[key] = call
                 ejection.trial_s, self.changes_s = min(ejection.trial_s, now_s), 0.0
-        elif record.waiting and now_s - next(iter(record.waiting)).began_s >= OVERDUE_S:
+        elif record.waiting and now_s - next(iter(record.waiting)).began_s >= LATE_S:
             self._judge(key, record, now_s)
         record.waiting[call] = None
 
-    def hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
+    def is_overdue(
+        self, key: str, call: CallState, limit_s: float, now_s: float
+    ) -> bool:
+        """Judge a call that still waits. ``limit_s`` is the registry's; 0: unknown."""
+        waited_s = min(call.waited_s(now_s), now_s - call.sent_s)
+        if limit_s and not call.outcome:
+            return self._hung_calls.is_overdue(waited_s, limit_s)
+        return waited_s >= HANGS_S and self._hangs(key, call, waited_s, now_s)
+
+    def _hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
         """Judge a call that may be a long poll or a quiet stream.
 
         Such a call hangs only if other instances have responded meanwhile, and its own
@@ -191,7 +220,12 @@ class Avoidance:
         """
         is_good = call.meaning in PASSED
         is_timeout = call.outcome == "timeout" and not call.status
-        if call.meaning == "given_up":
+        if self._trials.get(key) is call:
+            del self._trials[key]
+            self.changes_s = 0.0
+        if call.is_overdue and (is_timeout or call.meaning == "given_up"):
+            call.has_hung = True
+        elif call.meaning == "given_up":
             waited_s = call.stalled_s or call.took_s
             others_respond = self._others_respond(key, call, now_s - waited_s)
             call.has_hung = self._hung_calls.has_hung(
@@ -202,7 +236,7 @@ class Avoidance:
                 key, call.took_s, now_s, call.path
             )
         elif is_good and call.stalled_s:
-            call.has_hung = self.hangs(key, call, call.stalled_s, now_s)
+            call.has_hung = self._hangs(key, call, call.stalled_s, now_s)
         elif is_good:
             self._hung_calls.passed(key, call.took_s, call.path)
             self._passed_s = now_s
@@ -267,16 +301,16 @@ class Avoidance:
         is_full = ejection is None and len(self._ejections) >= self._limit
         if is_full or now_s < record.compared_s + CLEARED_S:
             return
-        rule, overdue = (self._settings, record.window, now_s), record.overdue(now_s)
-        if not reason_to_eject(*rule, overdue=len(overdue)):
+        rule, late = (self._settings, record.window, now_s), record.late(now_s)
+        if not reason_to_eject(*rule, overdue=len(late)):
             return  # The instance is no suspect, so skip the costly peer comparison.
         peers, record.compared_s = self._peers(record, now_s), now_s
-        if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(overdue))):
+        if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(late))):
             return
         wait_s = self._settings.open_ms / 1_000
         ejection = ejection or _Ejection(wait_s, now_s + wait_s, is_proven=False)
         self._ejections[key], self.changes_s = ejection, 0.0
-        keys = {str(call.key) for call in overdue if record.window.consecutive}
+        keys = {str(call.key) for call in late if record.window.consecutive}
         if reason := reason_to_eject(*rule, lambda: peers, overdue=len(keys - {""})):
             ejection.is_proven = True
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
@@ -291,12 +325,12 @@ class Avoidance:
     def _peers(self, suspect: _Record, now_s: float) -> list[Peer]:
         calls = suspect.window.total(now_s).calls or 1
         called = (
-            peer_of(one.window, now_s, len(one.overdue(now_s)))._replace(
+            peer_of(one.window, now_s, len(one.late(now_s)))._replace(
                 load=min(1.0, one.window.total(now_s).calls / calls)
             )
             for key, one in self._records.items()
             if one is not suspect and key not in self._ejections
-            if now_s - one.window.last_s < REMEMBERED_S or one.overdue(now_s)
+            if now_s - one.window.last_s < REMEMBERED_S or one.late(now_s)
         )
         return list(islice(called, MAX_PEERS))
 

@@ -35,7 +35,15 @@ class CallState:
     failure = ""
     # The span of the try, if a trace is being recorded; see ``spans``.
     span: Any = None
+    # True for a trial call. Its instance is ejected by the circuit breaker, and
+    # therefore not listed.
+    is_trial = False
+    # When the request left the caller's own pool of connections; infinite until then.
+    # It stays 0 if the HTTP library has no such pool, or does not wait long for it.
+    sent_s = 0.0
     answered_s = 0.0
+    # True once the call has been reported as overdue.
+    is_overdue = False
     # True while the instance waits for more of the request.
     waits_for_caller = False
     # True if the caller has not written or read for ``LONG_PAUSE_S``.
@@ -84,7 +92,7 @@ class CallState:
 
         Otherwise a long upload would make the instance look slow.
         """
-        now_s = time.monotonic()
+        now_s, self.sent_s = time.monotonic(), 0.0
         if self.waits_for_caller:
             self.has_paused |= now_s - self._paused_s >= LONG_PAUSE_S
             self.waits_for_caller = False

@@ -17,6 +17,9 @@ HUNG, GIVEN_UP = "hung", "given_up"
 # A call that timed out after waiting far longer than successful calls take. It counts
 # as hung, and not as a long poll.
 HUNG_TIMEOUT = "hung_timeout"
+# A call that still waits: it has just become overdue, it is still overdue, or the
+# client does not know yet when calls to its service are overdue.
+OVERDUE, WAITING, UNJUDGED = "overdue", "waiting", "unjudged"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.

@@ -288,6 +288,8 @@ class Router:
         def is_suitable(instance: Instance) -> bool:
             if is_zoned and instance.zone != call.zone:
                 return False
+            if self._avoidance.awaits_trial(key_of(instance)):
+                return False
             if owner and not _wins_key(instance, owner, key):
                 return False
             known = self._model(instance, Entry(instance), 0)
@@ -302,10 +304,10 @@ class Router:
         if call is not None:
             self._avoidance.began(key, call)
 
-    def hangs(self, call: CallState) -> bool:
-        """Tell if a call that is still running has hung."""
+    def is_overdue(self, call: CallState, limit_s: float) -> bool:
+        """Tell if a call that is still running has waited too long."""
         key, now_s = key_of(call.instance), time.monotonic()
-        return self._avoidance.hangs(key, call, call.waited_s(now_s), now_s)
+        return self._avoidance.is_overdue(key, call, limit_s, now_s)
 
     def count_avoided(self) -> int:
         """Return how many instances this caller avoids, as ejected or unreachable."""

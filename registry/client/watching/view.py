@@ -464,13 +464,10 @@ class View:
         with self._lock:
             self._router.began(instance, call)
 
-    def hangs(self, call: CallState) -> bool:
-        """Tell if a running call has waited so long that it counts as hung.
-
-        ``selection.hung_calls`` has the rules.
-        """
+    def is_overdue(self, call: CallState, limit_s: float) -> bool:
+        """Tell if a running call has waited too long; see ``Avoidance.is_overdue``."""
         with self._lock:
-            return self._router.hangs(call)
+            return self._router.is_overdue(call, limit_s)
 
     def count_avoided(self) -> int:
         """Return how many instances this caller avoids, as sick or unreachable."""

@@ -155,7 +155,7 @@ def _may_be_down(catalog: Catalog, versions: Versions) -> set[str]:
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
     called, ours = catalog.callers.of_service, catalog.instances.services
     away = (n for n in catalog.failovers.entries if n in called or n in ours)
-    failing = versions.traffic.failing.streaks
+    failing = (*versions.traffic.failing.streaks, *versions.traffic.failing.waits)
     return {*failing, *catalog.outages.down, *crashing, *routed, *away}
 
 

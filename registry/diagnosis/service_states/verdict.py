@@ -433,7 +433,9 @@ class _Judge:
         if self._cut_off and is_replaced(self._catalog, self._name):
             return
         calls = self._calls
-        many_hang = calls.hung >= max(MIN_HUNG, HANGING_SHARE * calls.total)
+        many_hang = calls.stuck or calls.hung >= max(
+            MIN_HUNG, HANGING_SHARE * calls.total
+        )
         if many_hang or calls.errors >= max(MIN_ERRORS, FAILING_SHARE * calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 

@@ -26,7 +26,9 @@ breaker and the policy of its arrival.
 import asyncio
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from msgspec import UNSET
 
 from registry.limits.budgets.cache import Cache
 from registry.model import Breaker, BreakerState, Instance, ServiceName
@@ -34,6 +36,7 @@ from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
     NOTHING,
+    UNREPORTED,
     CallOutcome,
     aggregated,
     counts_of,
@@ -44,8 +47,9 @@ from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
 from registry.routing.traffic.counter import CallCounter
 from registry.routing.traffic.first_tries import Tries
+from registry.routing.traffic.meter import TrafficMeter
 from registry.selection.bad_keys import BadKeys, ServiceKeys
-from registry.selection.hung_calls import ALONE_S, LONG_POLL_S
+from registry.selection.hung_calls import ALONE_S, LONG_POLL_S, TIMES_SLOWEST
 from registry.selection.outliers import compares
 from registry.selection.pools import address_of
 from registry.selection.results import (
@@ -80,15 +84,15 @@ MAX_TARGETS = 20_000
 # The most instances whose latest routing keys are remembered.
 MAX_KEYED = 10_000
 
-# Takes a service, the numbers of calls and of errors, a sample of latencies in ms, and
-# ``server_errors``, ``given_up``, ``hung`` and ``timeouts`` as in ``CallCounts``.
-AddTraffic = Callable[[str, int, int, Sequence[float], int, int, int, int], None]
+# Takes a service, and the keyword arguments of ``TrafficMeter.add``.
+AddTraffic = Callable[..., None]
 # A buffered success: the time of its arrival, the instance as it was then, the
 # reporter, the function that counts its traffic, its latency in ms, and its status.
 _Success = tuple[float, Target, str, AddTraffic | None, float, int]
 # Aliases for speed: looking up an enum member is slow.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
 _ERROR = CallOutcome.ERROR.value
+_RESULTS = {"timeout": "timeout", "reset": "reset", "connect_error": "refused"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +133,14 @@ class Report:
     hung: int = 0
     # How many of the ``timeout`` calls had also hung.
     hung_timeouts: int = 0
+    # The calls that have just become overdue, and all overdue calls that still wait.
+    # Each is reported again when it ends, and is then ``excused``.
+    overdue: int = 0
+    waiting: int = 0
+    # The longest wait of a call that has ended.
+    longest_ms: float = 0.0
+    # The status of one of the ``error`` calls.
+    error_status: int = 0
     # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
     excused: int = 0
     # The calls ended within this time before the report; 0: just now.
@@ -153,12 +165,29 @@ class Report:
         return max(0, self.error - self.unanswered) if is_made else 0
 
     @property
+    def results(self) -> dict[str, int]:
+        """The calls by their result, provided that they have failed."""
+        if self.instance == NO_INSTANCE:
+            return {"no_instance": self.error or 1}
+        status = self.status or self.error_status
+        if self.outcome:
+            return {_RESULTS.get(self.outcome) or str(status or "5xx"): 1}
+        found = {
+            str(status) if status >= 500 else "5xx": self.server_errors,
+            str(status) if 0 < status < 500 else "reset": self.unanswered,
+            "timeout": self.timeout,
+            "refused": self.connect_error,
+        }
+        return {result: count for result, count in found.items() if count}
+
+    @property
     def timeouts(self) -> int:
         """How many calls timed out, not counting very short timeouts or long polls."""
         count = self.timeout - self.excused + (self.outcome == CallOutcome.TIMEOUT)
         waited_s = max(self.sample_ms, default=self.latency_ms) / 1_000
         if waited_s >= 0.95 * LONG_POLL_S:
-            count = min(count, self.hung_timeouts)
+            count = 0
+        count = max(count, min(self.timeout, self.hung_timeouts))
         return max(0, count) if waited_s >= ALONE_S else 0
 
 
@@ -171,12 +200,14 @@ class Reports(Listener):
         leases: PickLeases,
         gatherer: OutcomeGatherer,
         counter: CallCounter,
+        traffic: TrafficMeter,
     ) -> None:
         self._context = context
         self._catalog = context.catalog
         self._leases = leases
         self._gatherer = gatherer
         self._counter = counter
+        self._traffic = traffic
         self._attribution = Attribution(context.catalog, context.clock)
         self._stand_ins = StandIns(context.catalog, context.clock)
         # The ids of the latest picks that were counted as traffic, so that a repeated
@@ -238,13 +269,14 @@ class Reports(Listener):
                 if pick
                 else self._instance(report.service, report.instance, report)
             )
+            judged = self._judged(report, named)
             # Count the traffic first, because the next step ends the pick's lease.
             if add_traffic is not None and not self._leases.was_ended(pick):
-                self._count_traffic(report, add_traffic, named)
+                self._count_traffic(judged, add_traffic, named)
             answer = (
-                self._of_pick(report, reporter, others)
+                self._of_pick(judged, reporter, others)
                 if pick
-                else self._of_instance(report, named, reporter)
+                else self._of_instance(judged, named, reporter)
             )
             answers[answer] += 1
             if answer not in ("unknown", "duplicates"):
@@ -253,7 +285,37 @@ class Reports(Listener):
             self.settle()
         for outcome, count in ended.items():
             self._context.observer.observe_report(outcome, count)
-        return ReportAnswer(**answers)
+        return ReportAnswer(**answers, overdue_ms=UNSET)
+
+    def _judged(self, report: Report, instance: Instance | None) -> Report:
+        """Leave out the waits that are no evidence."""
+        service = self.service_of(report) or report.service
+        if report.overdue or report.waiting or report.longest_ms:
+            is_down, has_hung = self._is_down(service), report.hung or report.timeout
+            is_ejected = instance is None or instance.is_cut_off
+            if not self._catalog.rules.overdue_calls:
+                report = replace(report, overdue=0, waiting=0, longest_ms=0)
+            elif is_ejected or (is_down and (has_hung or report.given_up)):
+                report = replace(report, longest_ms=0)
+        if may_wait_ms := self._catalog.policies.in_force(service).may_wait_ms:
+            waited_ms = max((report.latency_ms, *report.sample_ms))
+            is_allowed = waited_ms < TIMES_SLOWEST * may_wait_ms
+            if report.outcome == CallOutcome.TIMEOUT and is_allowed:
+                return replace(report, outcome=CallOutcome.CANCELLED.value)
+            allowed = report.timeout * is_allowed
+            report = replace(
+                report,
+                given_up=report.given_up + report.hung + allowed,
+                hung=0,
+                timeout=report.timeout - allowed,
+                excused=max(0, report.excused - report.hung - allowed),
+            )
+        return report
+
+    def _is_down(self, service: str) -> bool:
+        return bool(
+            self._traffic.failing.since_ms(service, self._context.clock.wall_ms())
+        )
 
     def take_success(
         self,
@@ -347,9 +409,8 @@ class Reports(Listener):
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
                 count(target.key, target.version, latency_ms, status > 0)
         for (add, name, is_timed), latencies_ms in groups.items():
-            add(
-                name, len(latencies_ms), 0, latencies_ms if is_timed else (), 0, 0, 0, 0
-            )
+            sample_ms = latencies_ms if is_timed else ()
+            add(name, calls=len(latencies_ms), errors=0, latencies_ms=sample_ms)
         self._context.observer.observe_report(_SUCCESS, len(waiting))
 
     def service_of(self, report: Report) -> str | None:
@@ -423,11 +484,22 @@ class Reports(Listener):
             sample_ms = report.sample_ms
             if share < 1:
                 first = None  # The counts were scaled down; first tries are left out.
-        if every := total + given_up + round(report.ignored * share):
-            server_errors = errors and round(report.server_errors * share)
-            timeouts = errors and round(report.timeouts * share) * has_given_up
-            kinds = server_errors, given_up, hung, timeouts
-            add(service, every, errors, sample_ms, *kinds)
+        # Calls that wait at an ejected instance keep an outage going, but begin none.
+        is_in_use = named and (not named.is_cut_off or self._is_down(service))
+        add(
+            service,
+            calls=total + given_up + round(report.ignored * share),
+            errors=errors,
+            latencies_ms=sample_ms,
+            server_errors=errors and round(report.server_errors * share),
+            given_up=given_up,
+            hung=hung,
+            timeouts=errors and round(report.timeouts * share) * has_given_up,
+            overdue=report.overdue,
+            waiting=report.waiting if is_in_use else 0,
+            longest_ms=int(report.longest_ms),
+            results=report.results if errors else None,
+        )
         if called and total and is_telling:
             self._counter.add(*called, total, errors, sample_ms, first, given_up)
         elif called and (first or given_up):
@@ -501,7 +573,12 @@ class Reports(Listener):
         if _has_open_breaker(instance):
             return "ignored"
         key = key_of(instance.registration)
+        if report.waiting and self._is_down(key[0]):
+            # The callers are stuck, so no new calls will show which instances hang.
+            report = replace(report, overdue=report.waiting)
         counts = self._take(key, report, report.key_hash)
+        if report.waiting and counts is NOTHING and _is_on_trial(instance.breaker):
+            counts = UNREPORTED  # The breaker must not close for lack of callers.
         self._gatherer.add(key, epoch_of(instance), reporter, counts)
         return "accepted"
 
@@ -571,7 +648,7 @@ class Reports(Listener):
         # version 0.5.0 would judge them without comparing the instance with its peers.
         hung = report.hung * self._catalog.rules.given_up_calls
         failed = report.error + report.timeout + hung - report.excused
-        errors = int(max(0, failed) * share)
+        errors = int(max(0, failed) * share) + report.overdue
         connect_errors = int(report.connect_error * share)
         if not (ok or errors or connect_errors):
             return NOTHING

@@ -10,12 +10,16 @@ any caller do. It becomes an outage when all of this holds:
 3. A second caller has errors, too. Otherwise the service must answer with 5xx or
    hang, and no other caller may have worked lately.
 
-A service *hangs* only if no call has succeeded for a minute. Until then, hung calls
-keep a streak going but cause no outage: they may be hedged calls, or long polls. Other
-calls that were given up are left out, so they neither cause an outage nor hide one.
+Hung and overdue calls may be hedged calls, or long polls. So they keep a streak going,
+but cause an outage only if they have taken the place of the successes. Other calls that
+were given up are left out, so they neither cause an outage nor hide one.
 
-The outage ends only when clearly fewer calls fail, so that it does not flap. All inputs
-come from the log, so replicas agree, except for a minute after a restart.
+The outage ends only when clearly fewer calls fail, so that it does not flap.
+
+Callers without a timeout soon have no worker left, and then make no more calls. So a
+service is also down if several overdue calls still wait, and none succeeds meanwhile.
+
+All inputs come from the log, so replicas agree, except for a minute after a restart.
 """
 
 from collections import OrderedDict
@@ -26,8 +30,11 @@ from statistics import fmean
 from msgspec import Struct
 from msgspec.structs import replace
 
+from registry.routing.traffic.usual import Usual
+from registry.selection.hung_calls import WAITING_EACH_S
 from registry.state.catalog.commands import CallCounts
 from registry.state.catalog.limits import MAX_CALLERS, MAX_SETBACKS
+from registry.support.bounded_map import BoundedMap
 
 # The shares of failed calls at which an outage begins, and below which it ends.
 BEGIN_SHARE, END_SHARE = 0.9, 0.7
@@ -43,6 +50,11 @@ WORKED_WITHIN_MS = 900_000
 # A streak ends after this time without a reported call.
 SILENCE_MS = 180_000
 JUDGE_EACH_MS = 5_000
+# Hung calls have taken the place of the successes if these have fallen to this share of
+# the usual ones, and the hung calls have grown by this factor.
+FALLEN_SHARE, GROWN_FACTOR = 0.25, 2
+# Overdue calls are stuck after this time without a success. So many are an outage.
+STUCK_MS, MIN_STUCK = 120_000, 3
 
 # The recent rounds of one caller, oldest first, each with the time of its end.
 Rounds = Sequence[tuple[int, CallCounts]]
@@ -65,26 +77,79 @@ class _Streak(Struct, gc=False):
     outage_ms: int = 0
 
 
+class _Wait(Struct, gc=False):
+    """The overdue calls of a service since its last success."""
+
+    since_ms: int
+    # When a call last became overdue, and when one last still waited.
+    overdue_ms: int
+    waited_ms: int
+    # The time that they have waited together.
+    total_ms: float = 0.0
+
+
 class FailingCalls:
     """The streaks by service, in the order in which they were last judged."""
 
     def __init__(self) -> None:
         self.streaks: OrderedDict[str, _Streak] = OrderedDict()
+        self.waits = BoundedMap[str, _Wait](MAX_SETBACKS)
 
     def since_ms(self, service: str, now_ms: int) -> int:
         """Return when the outage of a service began; 0 if it has none."""
         streak = self.streaks.get(service)
-        is_current = streak and now_ms - streak.judged_ms < SILENCE_MS
-        return streak.outage_ms if streak and is_current else 0
+        if streak and streak.outage_ms and now_ms - streak.judged_ms < SILENCE_MS:
+            return streak.outage_ms
+        is_stuck = self.stuck(service, now_ms) >= MIN_STUCK
+        return self.waits[service].since_ms if is_stuck else 0
+
+    def stuck(self, service: str, now_ms: int) -> int:
+        """Return how many calls are stuck, on average since the last success."""
+        wait = self.waits.get(service)
+        if wait is None or _is_over(wait, now_ms):
+            return 0
+        span_ms = wait.waited_ms - wait.since_ms
+        return round(wait.total_ms / span_ms) if span_ms >= STUCK_MS else 0
+
+    def follow_waits(self, at_ms: int, counts: CallCounts, *, has_worked: bool) -> None:
+        """Take one caller's round. ``has_worked``: any success of the service is known.
+
+        A call that waits on a dead connection shows nothing once others have succeeded.
+        """
+        service = counts.key[0]
+        if wait := self.waits.get(service):
+            # The report of an earlier success may come after that of an overdue call.
+            if has_passed := counts.calls > counts.errors + counts.given_up:
+                wait.since_ms, wait.total_ms = at_ms, 0.0
+            if _is_over(wait, at_ms) or (
+                has_passed and at_ms - wait.overdue_ms > LAG_MS
+            ):
+                del self.waits[service]
+                wait = None
+        if counts.overdue or (counts.waiting and not has_worked):
+            self.waits.put(service, wait := wait or _Wait(at_ms, at_ms, at_ms))
+            wait.overdue_ms = at_ms
+        if wait and counts.waiting:
+            self.waits.move_to_end(service)
+            wait.waited_ms = max(wait.waited_ms, at_ms)
+            wait.total_ms += 1_000 * WAITING_EACH_S * counts.waiting
 
     def expire(self, at_ms: int) -> None:
         """End the streaks of the services that are no longer called."""
+        while self.waits and _is_over(next(iter(self.waits.values())), at_ms):
+            self.waits.popitem(last=False)
         while self.streaks:
             if abs(at_ms - next(iter(self.streaks.values())).judged_ms) < SILENCE_MS:
                 return
             self.streaks.popitem(last=False)
 
-    def add(self, at_ms: int, counts: CallCounts, callers: Iterable[Rounds]) -> None:
+    def add(
+        self,
+        at_ms: int,
+        counts: CallCounts,
+        callers: Iterable[Rounds],
+        usual: Usual | None,
+    ) -> None:
         """Take one caller's round. ``callers`` has all rounds of the same service."""
         service = counts.key[0]
         if not _telling(counts):
@@ -102,11 +167,17 @@ class FailingCalls:
         if is_due:
             streak.judged_ms = at_ms
             self.streaks.move_to_end(service)
-            if not _judge(streak, islice(callers, MAX_CALLERS), at_ms):
+            if not _judge(streak, [*islice(callers, MAX_CALLERS)], at_ms, usual):
                 del self.streaks[service]
 
 
-def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
+def _is_over(wait: _Wait, now_ms: int) -> bool:
+    return now_ms - wait.waited_ms > 2 * LAG_MS
+
+
+def _judge(
+    streak: _Streak, callers: list[Rounds], at_ms: int, usual: Usual | None
+) -> bool:
     """Begin or end the outage. Return False if the streak is over."""
     samples, late_shares = [], []
     for rounds in callers:
@@ -124,11 +195,11 @@ def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
     if _common_share(samples) < END_SHARE:
         streak.failing_ms = at_ms
     hangs = at_ms - streak.passed_ms >= MIN_DURATION_MS
-    if not hangs:
-        samples = [replace(one, hung=0, timeouts=0) for one in samples]
-    elif any(one.hung or one.timeouts for one in samples):
+    if hangs and any(one.hung or one.timeouts for one in samples):
         # A caller that waits forever reports no more, and seemed to work until now.
         streak.failing_ms = min(streak.failing_ms, streak.passed_ms)
+    if not (hangs := hangs or _have_replaced_successes(callers, at_ms, usual)):
+        samples = [replace(one, hung=0, timeouts=0) for one in samples]
     share, errors = _common_share(samples), sum(map(_bad, samples))
     if share < END_SHARE:
         streak.outage_ms = 0
@@ -145,6 +216,18 @@ def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
     return True
 
 
+def _have_replaced_successes(
+    callers: list[Rounds], at_ms: int, usual: Usual | None
+) -> bool:
+    """Compare the last minute's hung calls and successes with the usual ones."""
+    if usual is None:
+        return False
+    last = [c for rounds in callers for at, c in rounds if at_ms - at < MIN_DURATION_MS]
+    passed = sum([_telling(one) - _bad(one) for one in last])
+    hung = sum([hanging(one) + one.timeouts for one in last])
+    return passed <= FALLEN_SHARE * usual.passed and hung > GROWN_FACTOR * usual.hung
+
+
 def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
     """Sum up the last calls of a caller, with a round of each replica."""
     last_ms, last = rounds[-1]
@@ -154,7 +237,7 @@ def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
             break
         if at_ms >= first_ms:
             sample.calls += _telling(counts)
-            sample.given_up = sample.hung = sample.hung + counts.hung
+            sample.given_up = sample.hung = sample.hung + hanging(counts)
             sample.timeouts += counts.timeouts
             sample.errors += counts.errors
             sample.server_errors += counts.server_errors
@@ -169,13 +252,18 @@ def _common_share(samples: list[CallCounts]) -> float:
     return min(total, fmean(map(_share, samples)))
 
 
+def hanging(counts: CallCounts) -> int:
+    """Count the hung and overdue calls. One that is both, or times out, counts once."""
+    return max(counts.hung, counts.overdue - counts.timeouts)
+
+
 def _telling(counts: CallCounts) -> int:
     """Count the calls that show whether the service works."""
-    return counts.calls - counts.given_up + counts.hung
+    return counts.calls - counts.given_up + hanging(counts)
 
 
 def _bad(counts: CallCounts) -> int:
-    return counts.errors + counts.hung
+    return counts.errors + hanging(counts)
 
 
 def _share(counts: CallCounts) -> float:

@@ -6,10 +6,11 @@ those of a replica whose wall clock is more than a minute off.
 """
 
 import asyncio
-from collections import deque
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
+from zlib import crc32
 
 from registry.discovery.reach import is_replaced
 from registry.errors import RegistryError
@@ -19,7 +20,7 @@ from registry.replication.proposals import encode
 from registry.routing.callers.naming import Client, Naming
 from registry.routing.callers.reporter import MAX_BYTES, ROUND_S
 from registry.routing.callers.spreading import COMMAND_STEPS, Sleep, Spreader
-from registry.routing.traffic.failing_calls import FailingCalls
+from registry.routing.traffic.failing_calls import FailingCalls, Rounds, hanging
 from registry.routing.traffic.latencies import (
     add_latencies,
     add_sample,
@@ -28,9 +29,12 @@ from registry.routing.traffic.latencies import (
     short,
 )
 from registry.routing.traffic.onsets import Onsets
+from registry.routing.traffic.usual import HISTORY_BYTES, UsualCalls
+from registry.selection.hung_calls import MIN_OVERDUE_S, TIMES_SLOWEST, WAITING_EACH_S
 from registry.state.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.state.catalog.limits import MAX_DEPENDENCIES
 from registry.state.catalog.machine import Listener
+from registry.state.catalog.outages.callers import TOKEN
 from registry.state.catalog.outages.outage_kinds import ServiceState
 from registry.wire.traffic import Traffic
 
@@ -55,9 +59,13 @@ class Calls(NamedTuple):
 
     total: int = 0
     errors: int = 0
-    # Hung calls are not among the errors, but timeouts are.
+    # Hung and overdue calls are not among the errors, but timeouts are.
     hung: int = 0
     timeouts: int = 0
+    # How many of ``hung`` have waited for minutes, while no call has succeeded.
+    stuck: int = 0
+    # See ``Traffic.commonest_error``.
+    commonest: str = ""
 
     @property
     def bad(self) -> int:
@@ -111,14 +119,14 @@ class TrafficMeter(Listener):
         self._pending: dict[tuple[str, Client], CallCounts] = {}
         self._since_s = self._clock.now_s()
         # The counts that did not fit into the last round, oldest first.
-        self._unsent: dict[DependencyKey, CallCounts] = {}
+        self._unsent: dict[tuple[DependencyKey, int], CallCounts] = {}
         # The time of each command, and the lists in ``_heard`` to which it has added.
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
         # The errors and hung calls in ``_heard``, by service. No entry is 0.
         self._errors: dict[str, int] = {}
-        self.failing = FailingCalls()
+        self.failing, self.usual = FailingCalls(), UsualCalls()
         self._failed, self._slow = Onsets(), Onsets()
         # Rounds up to this time may have been missed.
         self._missed_ms = 0
@@ -136,10 +144,15 @@ class TrafficMeter(Listener):
         given_up: int = 0,
         hung: int = 0,
         timeouts: int = 0,
+        overdue: int = 0,
+        waiting: int = 0,
+        longest_ms: int = 0,
+        results: Mapping[str, int] | None = None,
     ) -> None:
         """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
         if (counts := self._pending.get((service, client))) is None:
-            if not calls or len(self._pending) >= MAX_DEPENDENCIES:
+            is_full = len(self._pending) >= MAX_DEPENDENCIES
+            if is_full or not (calls or overdue or waiting):
                 return
             counts = self._pending[service, client] = CallCounts((service, "", ""))
         counts.calls += calls
@@ -148,6 +161,8 @@ class TrafficMeter(Listener):
         counts.given_up += given_up
         counts.hung += hung
         counts.timeouts += timeouts
+        if results or overdue or waiting or longest_ms:
+            _add_details(counts, overdue, waiting, longest_ms, results or {})
         add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
 
     async def run(self) -> None:
@@ -165,14 +180,23 @@ class TrafficMeter(Listener):
             return
         naming = Naming(context.catalog)
         spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        tokens: set[DependencyKey] = set()
         async for part in spreader.steps(list(pending)):
             for service, client in part:
                 counts = pending.pop((service, client))  # Freeing them takes time, too.
                 if context.catalog.state_of(service) is ServiceState.UNKNOWN:
                     continue
                 key = naming.key(service, client, is_direct=True)
-                if key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES:
-                    _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
+                # One address apart from the rest shows if only one caller is broken.
+                source = 0
+                if key[1] == TOKEN and key not in tokens:
+                    tokens.add(key)
+                    source = crc32(client[2].encode())
+                if (key, source) in self._unsent or len(
+                    self._unsent
+                ) < MAX_DEPENDENCIES:
+                    empty = CallCounts(key, source=source)
+                    _add_to(self._unsent.setdefault((key, source), empty), counts)
         for counts in self._unsent.values():
             counts.span_ms += span_ms
         with suppress(RegistryError):
@@ -190,7 +214,7 @@ class TrafficMeter(Listener):
                 break
             items.append(counts)
             size_bytes += len(encode(counts))
-        return tuple([self._unsent.pop(counts.key) for counts in items])
+        return tuple([self._unsent.pop((one.key, one.source)) for one in items])
 
     def restored(self) -> None:
         """Counts may have been skipped, so the rates begin again."""
@@ -203,6 +227,8 @@ class TrafficMeter(Listener):
 
     def counted(self, command: NoteTraffic) -> None:
         recent = recent_ms(self._clock.wall_ms())
+        if command.at_ms < recent.stop:  # After a restart, the log tells what is usual.
+            self._learn(command)
         if command.at_ms not in recent:
             if command.at_ms < recent.start:
                 self._missed_ms = max(self._missed_ms, command.at_ms)
@@ -212,7 +238,7 @@ class TrafficMeter(Listener):
             callers = self._heard.setdefault(counts.key[0], {})
             added.append(rounds := callers.setdefault(counts.key, []))
             rounds.append(Counted(command.at_ms, counts))
-            if bad := counts.errors + counts.hung:
+            if bad := counts.errors + hanging(counts):
                 self._add_errors(counts.key[0], bad)
             if bad or counts.key in self._failed.levels:
                 self._failed.add(command.at_ms, counts, bad)
@@ -225,23 +251,40 @@ class TrafficMeter(Listener):
                 self._drop_oldest(rounds)
         self._follow_streaks(command)
 
+    def _learn(self, command: NoteTraffic) -> None:
+        at_ms, failing = command.at_ms, self.failing
+        for counts in command.items:
+            name = counts.key[0]
+            if counts.overdue or counts.waiting or name in failing.waits:
+                has_worked = name in self.usual.histories
+                failing.follow_waits(at_ms, counts, has_worked=has_worked)
+            self.usual.add(at_ms, counts, is_down=bool(failing.since_ms(name, at_ms)))
+
     def _follow_streaks(self, command: NoteTraffic) -> None:
         failing, catalog = self.failing, self._context.catalog
         failing.expire(command.at_ms)
         for counts in command.items:
             name = counts.key[0]
-            if not (counts.errors or counts.hung) and name not in failing.streaks:
+            if name not in self._errors and name not in failing.streaks:
                 continue
             if catalog.counts(name)[1] and not is_replaced(catalog, name):
-                failing.add(command.at_ms, counts, self._heard[name].values())
+                callers, usual = self._by_source(name), self.usual.of(name)
+                failing.add(command.at_ms, counts, callers, usual)
             else:  # These errors must not count against the service once it is back.
                 failing.streaks.pop(name, None)
+
+    def _by_source(self, service: str) -> Iterator[Rounds]:
+        for rounds in self._heard[service].values():
+            sources = defaultdict(list)
+            for one in rounds:
+                sources[one.counts.source].append(one)
+            yield from sources.values()
 
     def _drop_oldest(self, rounds: list[Counted]) -> None:
         counts = rounds.pop(0).counts
         service = counts.key[0]
         self._kept_counts -= 1
-        if bad := counts.errors + counts.hung:
+        if bad := counts.errors + hanging(counts):
             self._add_errors(service, -bad)
         if not rounds:
             del self._heard[service][counts.key]
@@ -250,13 +293,15 @@ class TrafficMeter(Listener):
 
     @property
     def memory_bytes(self) -> int:
-        return SERVICE_BYTES * len(self._heard) + COUNTED_BYTES * self._kept_counts
+        recent = SERVICE_BYTES * len(self._heard) + COUNTED_BYTES * self._kept_counts
+        return recent + HISTORY_BYTES * len(self.usual.histories)
 
     def names(self) -> list[str]:
-        return list(self._heard)
+        return list(dict.fromkeys([*self._heard, *self.usual.histories]))
 
     def forget(self, name: str) -> None:
         self._errors.pop(name, None)
+        self.usual.histories.pop(name, None)
         for rounds in self._heard.pop(name, {}).values():
             self._kept_counts -= len(rounds)
             rounds.clear()
@@ -271,21 +316,35 @@ class TrafficMeter(Listener):
 
     def with_errors(self) -> list[str]:
         """Return the services of which a call may have failed lately; a copy."""
-        return list(self._errors)
+        return list(dict.fromkeys([*self._errors, *self.failing.waits]))
 
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Calls:
         """Count the calls of a service, or of some callers; 0 if no call has failed."""
-        if service not in self._errors:
+        stuck = self.failing.stuck(service, self._clock.wall_ms())
+        if service not in self._errors and not stuck:
             return Calls()
-        found = [one.counts for one in self._found(service, keys)]
-        return Calls(
-            sum([c.calls for c in found]),
-            sum([c.errors for c in found]),
-            sum([c.hung for c in found]),
-            sum([c.timeouts for c in found]),
-        )
+        c = self.last_minute(service, keys)
+        c.overdue += (stuck := min(stuck, c.waiting))
+        total, hung = c.calls + hanging(c) - c.hung, hanging(c)
+        return Calls(total, c.errors, hung, c.timeouts, stuck, _commonest(c))
+
+    def last_minute(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> CallCounts:
+        """Add up the last minute's calls of a service, or of some of its callers."""
+        return _total(self._found(service, keys))
+
+    def overdue_ms(self, service: str) -> int:
+        """Return after how long a call of this service is overdue; 0 if unknown."""
+        catalog = self._context.catalog
+        longest_ms = self.usual.longest_ms(service, self._clock.wall_ms())
+        may_wait_ms = catalog.policies.in_force(service).may_wait_ms
+        if not catalog.rules.overdue_calls or (longest_ms is None and not may_wait_ms):
+            return 0
+        limit_ms = TIMES_SLOWEST * max(longest_ms or 0, may_wait_ms)
+        return int(max(1_000 * MIN_OVERDUE_S, limit_ms))
 
     def callers_of(self, service: str) -> list[DependencyKey]:
         """Return the dependencies on a service that have reported calls lately."""
@@ -296,12 +355,13 @@ class TrafficMeter(Listener):
     def failed_calls(self, key: DependencyKey) -> BadCalls | None:
         """Return the calls of a dependency that fail or hang; None if none do."""
         since_ms, c = self._since_onset(self._failed, key)
-        if not (bad := c.errors + c.hung):
+        hung = max(hanging(c), c.waiting * WAITING_EACH_S * 1_000 / WINDOW_MS)
+        if not (bad := c.errors + hung):
             return None
-        hang = 2 * (c.hung + c.timeouts) > bad
+        hang, total = 2 * (hung + c.timeouts) > bad, round(c.calls + hung - c.hung) or 1
         wait = hang or 2 * _slow_in(c) > bad
         are_answered = 2 * c.server_errors > bad
-        return BadCalls(since_ms, c.calls, bad, False, hang, are_answered, wait)
+        return BadCalls(since_ms, total, bad, False, hang, are_answered, wait)
 
     def slow_calls(self, key: DependencyKey) -> BadCalls | None:
         """Return the slow calls of a dependency; None if it has none."""
@@ -312,7 +372,7 @@ class TrafficMeter(Listener):
     def works(self, key: DependencyKey, since_ms: int) -> bool:
         """True if a dependency's calls have worked after an onset's first round."""
         c = self._sum(key, since_ms + COMPLETE_MS)
-        bad = c.errors + c.given_up + _slow_in(c)
+        bad = c.errors + c.given_up + c.overdue + _slow_in(c)
         return c.calls >= MIN_WORKING_CALLS and bad <= WORKING_SHARE * c.calls
 
     def _since_onset(
@@ -366,20 +426,30 @@ def recent_ms(now_ms: int) -> range:
 
 
 def summed(found: list[Counted], now_ms: int) -> Traffic | None:
-    """Return the traffic of these rounds; None if there are none."""
-    if not found:
-        return None
+    """Return the traffic of these rounds; None if no call has ended."""
+    total = _total(found)
+    return traffic_of(per_second(found, now_ms), total) if total.calls else None
+
+
+def _total(found: list[Counted]) -> CallCounts:
     total = CallCounts(("", "", ""))
     for one in found:
         _add_to(total, one.counts)
-    return traffic_of(per_second(found, now_ms), total)
+    return total
+
+
+def _commonest(counts: CallCounts) -> str:
+    results = Counter(counts.results) + Counter(hung=hanging(counts))
+    return max(sorted(results), key=results.__getitem__, default="")
 
 
 def traffic_of(rate: float, total: CallCounts) -> Traffic:
     """Return these figures rounded, with the percentiles of the latencies."""
     p50, p95, p99 = (percentile_ms(total.latencies, p) for p in (0.5, 0.95, 0.99))
     errors, given_up = total.errors / total.calls, total.given_up / total.calls
-    return Traffic(short(rate), short(errors), p50, p95, p99, short(given_up))
+    return Traffic(
+        short(rate), short(errors), p50, p95, p99, short(given_up), _commonest(total)
+    )
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
@@ -394,6 +464,23 @@ def _add_counts(total: CallCounts, counts: CallCounts) -> None:
     total.given_up += counts.given_up
     total.hung += counts.hung
     total.timeouts += counts.timeouts
+    _add_details(
+        total, counts.overdue, counts.waiting, counts.longest_ms, counts.results
+    )
+
+
+def _add_details(
+    total: CallCounts,
+    overdue: int,
+    waiting: int,
+    longest_ms: int,
+    results: Mapping[str, int],
+) -> None:
+    total.overdue += overdue
+    total.waiting += waiting
+    total.longest_ms = max(total.longest_ms, longest_ms)
+    for result, count in results.items():
+        total.results[result] = total.results.get(result, 0) + count
 
 
 def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:

@@ -755,6 +755,16 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
+    # The other fields are empty before schema 15. ``overdue`` calls have not ended, so
+    # they are not among ``calls``. ``waiting`` counts them again every few seconds.
+    overdue: int = 0
+    waiting: int = 0
+    # The longest wait of a call that has ended, if it took several seconds.
+    longest_ms: int = 0
+    # The errors by their status, or by another result such as "timeout".
+    results: dict[str, int] = {}
+    # Tells apart the unnamed callers that share a token; 0: the rest of them.
+    source: int = 0
 
 
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):

@@ -51,8 +51,6 @@ class Caller:
         reporter = Reporter(self)
         trials = Trials(self, reporter, time.monotonic)
         self._calls = Calls(SimpleNamespace(misses=set()), reporter, trials)
-        reporter.start()
-        trials.start()
 
     def show(self, mirror: Mirror) -> None:
         """Update the view, as the library's feed does."""
@@ -79,6 +77,7 @@ class Caller:
                 await self._call_by_pick(request, key)
 
     async def _call_by_library(self, request: Request, key: str) -> None:
+        self._calls.start()
         left_s, gives_up = self._scenario.patience_s, self._scenario.gives_up
         attempts = Attempts(
             self._calls,

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from functools import partial
 from math import inf
 from random import Random
 from urllib.parse import parse_qs
@@ -14,6 +15,7 @@ from bench.fakes.clock import START_WALL_MS
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
 from registry.client.listing import Listing, RoutingAnswer
+from registry.diagnosis.service_states.verdict import ServiceVerdict, verdict_of
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.health.leases.apply_times import ApplyTimes
@@ -24,7 +26,6 @@ from registry.protocols.native.stream.catch_up import Feed
 from registry.routing.canaries.keeper import planner_of
 from registry.routing.canaries.versions import Versions
 from registry.routing.policies.policies import WHATEVER
-from registry.routing.traffic.meter import TrafficMeter
 from registry.state.catalog.commands import Deregister
 from registry.state.catalog.machine import Listener
 from registry.wire.routing import TrialPermit
@@ -77,7 +78,7 @@ class Replicas(Listener):
             )
             for view in views
         ]
-        self._versions = Versions(context, TrafficMeter(context), STRATEGY)
+        self._versions = Versions(context, self.each[0].traffic, STRATEGY)
         discovery = Discovery(consensus=consensus, machine=machine)
         self._feed = Feed(context, Watch(machine, consensus, self._clock), discovery)
         self.catalog = context.catalog
@@ -90,14 +91,21 @@ class Replicas(Listener):
     def changed(self, keys: object) -> None:
         self.has_changed.set()
 
-    async def start(self, spawn: Callable[[Coroutine], object]) -> None:
-        """Start the background tasks, each replica's at another time."""
+    async def start(
+        self, spawn: Callable[[Coroutine], object], *, has_states: bool = False
+    ) -> None:
+        """Start the background tasks, each replica's at another time.
+
+        ``has_states``: the calls also count for the state of the service.
+        """
         spawn(self._end_old_records())
         await asyncio.sleep(3_600)  # The old instances have run for long.
         spawn(self.each[0].outliers.run())
         for replica in self.each:
             spawn(replica.run())
             spawn(replica.counter.run())
+            if has_states:
+                spawn(replica.traffic.run())
             await asyncio.sleep(10 * self._context.random())
 
     async def _end_old_records(self) -> None:
@@ -138,6 +146,10 @@ class Replicas(Listener):
             release=plan.release,
         )
 
+    def verdict(self) -> ServiceVerdict:
+        """Answer `GET /states`."""
+        return verdict_of(self.catalog, self._versions, SERVICE, self._clock.wall_ms())
+
     async def traffic(self) -> ServiceTraffic:
         """Answer `GET /services/shop/traffic`."""
         instances = await self._versions.last_minute.of_instances(SERVICE, 0)
@@ -151,8 +163,12 @@ def post(replica: Routing, caller: str, path: str, body: object) -> bytes:
     if path == "/report":
         found = report_rules.documents(msgspec.json.encode(body), "application/json")
         reports = list(report_rules.parsed(found, _refuse_warning))
-        replica.reports.report(reports, reporter=caller, add_traffic=_ignore)
-        return b"{}"
+        add = partial(replica.traffic.add, client=(caller, "", ""))
+        replica.reports.report(reports, reporter=caller, add_traffic=add)
+        overdue_ms = replica.traffic.overdue_ms(SERVICE)
+        return msgspec.json.encode(
+            {"overdue_ms": {SERVICE: overdue_ms} if overdue_ms else {}}
+        )
     instances = parse_qs(path.partition("?")[2])["instance"]
     if (lease := replica.picker.permit_ahead(SERVICE, instances)) is None:
         return b"{}"

@@ -115,8 +115,9 @@ class PastOutages(Listener):
 
     def suspects(self) -> set[str]:
         """Return the services that need ``judge`` even if no instance has changed."""
-        catalog, streaks = self._catalog, self._versions.traffic.failing.streaks
-        failing = {plain_name(name) for name, one in streaks.items() if one.outage_ms}
+        catalog, calls = self._catalog, self._versions.traffic.failing
+        outages = (name for name, one in calls.streaks.items() if one.outage_ms)
+        failing = set(map(plain_name, (*outages, *calls.waits)))
         missed = (
             catalog.setbacks.looks.entries.keys() & catalog.failovers.entries.keys()
         )
@@ -127,7 +128,8 @@ class PastOutages(Listener):
         catalog = self._catalog
         if self._is_stored(name) and name in self.down:
             return
-        is_suspect = name in self.down or name in self._versions.traffic.failing.streaks
+        calls = self._versions.traffic.failing
+        is_suspect = name in self.down or name in calls.streaks or name in calls.waits
         if not is_suspect and not _may_be_down(catalog, ServiceName(name)):
             return
         verdict = verdict_of(catalog, self._versions, name, now_ms)

@@ -5,11 +5,13 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 ``GET /why`` show its verdicts.
 """
 
+from collections.abc import Sequence
 from functools import partial
 from itertools import compress
 
 import msgspec
 import orjson
+from msgspec.structs import replace
 
 from registry.errors import InvalidField, NotCaughtUp, NotPermitted
 from registry.http.access.grants import EVERY, Right
@@ -109,7 +111,7 @@ class ReportApi(Endpoints):
                 or _is_permitted(request, taken.service_of(one))
             )
         ):
-            return _reported(take((one,)))
+            return self._answered(take((one,)), (one,))
         content_type = request.headers.get("Content-Type", "").partition(";")[0]
         found = report_rules.documents(body, content_type.strip().lower())
         reports: list[Report] = []
@@ -134,7 +136,12 @@ class ReportApi(Endpoints):
         answer = ReportAnswer(ignored=len(found) - len(reports))
         async for part in lane.slices(reports, size):
             answer += take(part)
-        return _reported(answer)
+        return self._answered(answer, reports)
+
+    def _answered(self, answer: ReportAnswer, reports: Sequence[Report]) -> Reply:
+        names = {one.service for one in reports if not one.outcome}
+        known = {n: ms for n in names if (ms := self._context.traffic.overdue_ms(n))}
+        return _reported(replace(answer, overdue_ms=known) if known else answer)
 
 
 def _single(line: bytes) -> Report | None:

@@ -202,7 +202,9 @@ class RouteApi(Endpoints):
         """Count an error, unless the caller's traffic would be nothing but refusals."""
         client = client_of(request)
         if client is not None and self._context.reports.has_successes(name, client):
-            self._context.traffic.add(name, client, calls=1, errors=1)
+            self._context.traffic.add(
+                name, client, calls=1, errors=1, results={"no_instance": 1}
+            )
 
     def _pick_plainly(self, name: str) -> Reply | None:
         """Return the next instance in turn; None if the picker must decide more."""

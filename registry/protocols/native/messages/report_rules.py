@@ -60,8 +60,8 @@ MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
-# Version 0.5.0 ignored the last two in the report of one call, so they stay allowed.
-_COUNTED = frozenset((*COUNTED, "given_up", "hung"))
+# Version 0.5.0 ignored the last four in the report of one call, so they stay allowed.
+_COUNTED = frozenset((*COUNTED, "given_up", "hung", "overdue", "waiting"))
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
 
@@ -184,6 +184,17 @@ _MANY_CALLS: Table = (
     Field("given_up", _COUNT, "Further calls, which the caller gave up"),
     Field("hung", _COUNT, "Further given-up calls, which took far longer than usual"),
     Field("hung_timeouts", _COUNT, "How many timeouts took far longer than usual"),
+    Field(
+        "overdue", _COUNT, "Calls that have just reached `overdue_ms`, and still wait"
+    ),
+    Field("waiting", _COUNT, "All overdue calls that still wait; send it every 5 s"),
+    Field("longest_ms", _LATENCY, "The longest wait of a call that has ended"),
+    Field(
+        "error_status",
+        integer(MIN_STATUS, MAX_STATUS),
+        "The HTTP status of one of those in `error`",
+        unset=_EMPTY,
+    ),
     Field("excused", _COUNT, "How many failed or hung calls breakers should ignore"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
     Field("key_hash", _KEY_HASH.kind, "If all these calls had one key", unset=_EMPTY),

@@ -16,11 +16,11 @@ import requests
 from bench.launchers.deadlines import MissedDeadline, expect_within
 from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry, Registry, Unavailable
-from registry.client.calling import calls
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport, RegistryTransport
 from registry.client.integrations.requests import ServiceSession as RequestsSession
 from registry.client.picking import call_state
+from registry.client.picking.avoidance import HANGS_S
 from registry.http.connections.sockets import reset_at_close
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
@@ -163,7 +163,7 @@ async def calling(kind, instance, **policy):
 
         bed = SimpleNamespace(call=call, calls=made, proxy=proxy, reported=Counter())
         yield bed
-    counts = ("ok", "error", "timeout", "connect_error", "given_up", "hung")
+    counts = ("ok", "error", "timeout", "connect_error", "given_up", "hung", "overdue")
     for body in filter(None, proxy.registry.bodies):
         for one in body.get("reports", ()):
             if one["instance"] == sick.address:
@@ -236,13 +236,12 @@ async def test_hanging_body_counts_although_its_caller_still_waits(kind):
         (call,) = running(bed)
         assert call.path == "/"
         await bed.call(GOOD)
-        call.reading_s -= calls.HANGS_S
-        bed.calls._next_look_s = 0
-        await bed.call(GOOD)
+        call.reading_s, call.sent_s = call.reading_s - HANGS_S, 0.0
+        await until(lambda: call.is_overdue)
         goes_on.set()
         await task
 
-    assert bed.reported == {"hung": 1, "ok": 1}
+    assert bed.reported == {"overdue": 1, "ok": 1}
     assert bed.calls.abandoned == {"hung": 1, "given_up": 0}
 
 

@@ -11,10 +11,12 @@ import pytest
 from aiohttp import ClientResponseError
 from greenlet import GreenletExit
 
-from registry.client.calling.calls import HANGS_S, Calls
+from registry.client.asking.transport import ReplicaResponse
+from registry.client.calling.calls import Calls
 from registry.client.calling.reporter import MAX_INSTANCES, FirstTry, Reporter
 from registry.client.calling.trials import Permit, Trials
 from registry.client.listing import Routing
+from registry.client.picking.avoidance import HANGS_S
 from registry.client.watching.view import Freshness, View
 from registry.protocols.native.endpoints.report import MAX_BODY_BYTES
 from registry.protocols.native.messages import report_rules
@@ -42,6 +44,7 @@ class Client:
         sent = msgspec.json.encode(body)
         assert len(sent) <= MAX_BODY_BYTES
         self.reports += report_rules.parsed(report_rules.documents(sent, ""))
+        return ReplicaResponse("", 202, b"{}")
 
     def call(self, error=None, status=0, waited_s=1, **choice):
         expected = [type(error)] if error else []
@@ -150,8 +153,7 @@ async def test_a_call_that_hangs_counts_once_but_a_stream_does_not(status, sums)
         if status:
             call.answered(status)
         for _ in range(2):
-            client.calls._next_look_s = 0
-            client.call(KeyError())
+            client.calls._find_late()
         assert await client.sums() == sums
 
 
@@ -167,8 +169,7 @@ async def test_a_call_that_has_hung_counts_again_only_if_it_fails(error, more):
     client = Client()
     with suppress(error), client.calls.made(client.view) as call:
         call.began_s -= HANGS_S
-        client.calls._next_look_s = 0
-        client.call(KeyError())
+        client.calls._find_late()
         if error:
             raise error
 

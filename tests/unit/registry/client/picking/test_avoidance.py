@@ -106,7 +106,31 @@ def test_a_trial_call_counts_even_if_it_outlasts_the_next_wait():
     for _ in range(3):
         caller.now_s += 30
         downloads.append(caller.begin("a"))
+        downloads[-1].answered(200)
     caller.end(downloads[0], "ok")
+    assert not caller.avoided()
+
+
+def test_no_call_follows_a_trial_call_that_still_waits():
+    caller = Caller()
+    caller.fail("aaaaa")
+    caller.now_s += 30
+    trial = caller.begin("a")
+    caller.update(a=BreakerState.OPEN)
+    caller.update()
+    caller.now_s += 3_600
+    assert caller.avoided() == {"a": True}
+    caller.end(trial, "ok")
+    assert not caller.avoided()
+
+
+def test_a_new_registration_does_not_wait_for_the_trial_call_of_the_last():
+    caller = Caller()
+    caller.fail("aaaaa")
+    caller.now_s += 30
+    caller.begin("a")
+    caller.instances["a"] = Instance(service_id="new", host="a", port=1)
+    caller.update()
     assert not caller.avoided()
 
 

@@ -18,6 +18,7 @@ from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Report, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
 from registry.routing.traffic.counter import CallCounter
+from registry.routing.traffic.meter import TrafficMeter
 from registry.state.catalog import outcomes
 from registry.state.catalog.commands import (
     AnyCommand,
@@ -77,7 +78,10 @@ class World:
             self.context, self.leases, is_enabled=is_enabled
         )
         counter = CallCounter(replace(self.context, clock=self.fake_clock))
-        self.reports = Reports(self.context, self.leases, self.gatherer, counter)
+        self.traffic = TrafficMeter(self.context)
+        self.reports = Reports(
+            self.context, self.leases, self.gatherer, counter, self.traffic
+        )
         for port in range(80, 80 + instances):
             self.register(port)
 

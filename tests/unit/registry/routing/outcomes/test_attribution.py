@@ -120,7 +120,7 @@ async def test_at_another_replica_successes_and_failures_of_picks_count_alike():
 
 async def test_an_address_that_comes_back_with_a_new_version_begins_at_zero():
     world = await with_two_versions()
-    short_way = ("shop", "old:80", 0, 5.0, "r", lambda *_: None)
+    short_way = ("shop", "old:80", 0, 5.0, "r", lambda *_, **__: None)
     assert world.a.reports.take_success(*short_way)
     await world.run(1)
     await world.end("old")

@@ -50,11 +50,13 @@ async def test_healthy_traffic_writes_nothing() -> None:
 
 
 def test_no_task_wakes_up_without_news() -> None:
+    async def run():
+        await World(LoopClock()).gatherer.run()
+
     loop = SimLoop()
     try:
-        world = World(LoopClock())
         with pytest.raises(SimStuck, match="nothing is scheduled at 0"):
-            loop.run_until_complete(world.gatherer.run())
+            loop.run_until_complete(run())
         for task in asyncio.all_tasks(loop):
             task.cancel()
         loop.run_until_complete(asyncio.sleep(0.01))

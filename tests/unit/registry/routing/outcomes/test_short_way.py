@@ -42,10 +42,10 @@ async def history(seed, *, has_short_way):
     random, world = Random(seed), World(LoopClock())
     shown, traffic, short = [], Counter(), 0
 
-    def add(service, calls, errors, sample, server_errors, *_):
+    def add(service, calls, errors, latencies_ms, server_errors=0, **_):
         traffic.update({"calls": calls, "errors": errors, "5xx": server_errors})
-        for latency_ms in sample:
-            traffic[latency_ms] += calls / len(sample)
+        for latency_ms in latencies_ms:
+            traffic[latency_ms] += calls / len(latencies_ms)
 
     async with world.running():
         for _ in range(600):
@@ -131,7 +131,7 @@ async def test_few_successes_wait():
 async def test_a_refused_pick_knows_of_a_success_that_still_waits():
     world = World()
 
-    take_success(world, lambda name, *_: world.reports.note_success(name, "shop"))
+    take_success(world, lambda name, **_: world.reports.note_success(name, "shop"))
 
     assert world.reports.has_successes("web", "shop")
 

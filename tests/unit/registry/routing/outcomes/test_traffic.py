@@ -16,7 +16,11 @@ def traffic(
     world: World, *reports: Report, part: slice = slice(5)
 ) -> list[tuple[object, ...]]:
     added: list[tuple[object, ...]] = []
-    world.reports.report(reports, reporter=ANN, add_traffic=lambda *a: added.append(a))
+
+    def add(service, **counts):
+        added.append((service, *counts.values()))
+
+    world.reports.report(reports, reporter=ANN, add_traffic=add)
     return [one[part] for one in added]
 
 

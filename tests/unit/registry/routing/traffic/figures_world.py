@@ -38,8 +38,10 @@ class Replica:
         self.counter = CallCounter(context, _no_rest)
         self.leases = PickLeases(node_id, "1")
         gatherer = OutcomeGatherer(context, self.leases, is_enabled=True)
-        self.reports = Reports(context, self.leases, gatherer, self.counter)
         self.traffic = TrafficMeter(context)
+        self.reports = Reports(
+            context, self.leases, gatherer, self.counter, self.traffic
+        )
         self.versions = Versions(context, self.traffic, "round_robin")
         self.last_hour = LastHour(context, self.versions)
 
@@ -47,7 +49,9 @@ class Replica:
         self.counter.add((name, host, 80), version, calls, errors, [ms])
 
     def report(self, *reports):
-        return self.reports.report(reports, reporter="r", add_traffic=lambda *_: None)
+        return self.reports.report(
+            reports, reporter="r", add_traffic=lambda *_, **__: None
+        )
 
     async def hour(self, name="shop"):
         return await self.last_hour.of(name, str)

@@ -78,6 +78,7 @@ OUTAGES = {
     "a busy and a rare caller": [Caller(600), Caller(0.2)],
     "a sole caller's calls hang": [Caller(20, kind="hung")],
     "a sole caller waits for its timeout": [Caller(20, kind="timeouts")],
+    "nearly all calls hang": [Caller(600, 0.97, kind="hung")] * 2,
     "calls hang or fail": [Caller(60, kind="hung"), Caller(60)],
     "beside early hang-ups": [Caller(60, kind="hung"), Caller(600, kind="given_up")],
 }
@@ -92,7 +93,6 @@ NO_OUTAGES = {
     "early hang-ups": [Caller(600, kind="given_up")] * 2,
     "an impatient caller": [Caller(600, kind="hung"), Caller(1, 0)],
     "hedged calls": [Caller(600, 0.5, kind="hung")] * 2,
-    "long polls with rare events": [Caller(600, 0.97, kind="hung")] * 2,
 }
 
 
@@ -116,6 +116,22 @@ async def test_other_failures_are_no_outage(case):
     await world.calls(94, *working(callers))
 
     assert not any(await world.calls(1_200, *callers))
+
+
+async def test_usual_long_polls_are_no_outage_even_if_few_calls_are_left_at_night():
+    world, polls = Traffic(), Caller(600, 0.97, kind="hung")
+    await world.start()
+
+    assert not any(await world.calls(400, polls, Caller(600, 0)))
+    assert not any(await world.calls(200, polls))
+
+
+async def test_new_long_polls_are_no_outage_while_the_successes_go_on():
+    world = Traffic()
+    await world.start()
+    await world.calls(94, Caller(20, 0))
+
+    assert not any(await world.calls(300, Caller(600, 0.97, kind="hung")))
 
 
 @pytest.mark.parametrize(("seconds", "per_minute"), [(40, 6_000), (180, 3)])

@@ -1,0 +1,115 @@
+"""What is usual for the calls of each service. Pure.
+
+A service's calls are summed up in *periods* of at least a minute and 20 successes. So
+a quiet service has long periods, and none ends while no call succeeds. The usual values
+are the medians of the last 60 periods. The latest two are left out, as an incident may
+have begun in them.
+
+Long polls can be too rare for a percentile. So callers also report their longest wait,
+and a wait is usual once calls have reached it in three different minutes of an hour.
+A single incident, whose calls all end together, is not enough for that.
+"""
+
+from array import array
+from statistics import median_high
+from typing import NamedTuple
+
+from msgspec import Struct, field
+
+from registry.routing.traffic.latencies import Latencies, add_latencies, percentile_ms
+from registry.state.catalog.commands import CallCounts
+from registry.state.catalog.limits import MAX_SETBACKS
+from registry.support.bounded_map import BoundedMap
+
+PERIOD_MS, MIN_SUCCESSES = 60_000, 20
+# The first period is shorter, so that a new service soon has usual values.
+FIRST_PERIOD_MS = 20_000
+PERIODS, UNSETTLED = 60, 2
+RECURRENCES, WAITS_KEPT_MS = 3, 3_600_000
+# A service's history takes about so much memory.
+HISTORY_BYTES = 2_500
+
+
+class Usual(NamedTuple):
+    """The usual calls of a service."""
+
+    p95_ms: float
+    # Calls per minute.
+    passed: float
+    hung: float
+    # The number of periods behind these values.
+    periods: int
+
+
+class _History(Struct, gc=False):
+    # The period that has not ended.
+    began_ms: int
+    passed: int = 0
+    hung: int = 0
+    latencies: Latencies = {}
+    # The first three fields of ``Usual`` for each period in turn, oldest first.
+    periods: "array[float]" = field(default_factory=lambda: array("f"))
+    usual: Usual | None = None
+    # For each minute with a long wait: the time of its first, and its longest.
+    waits: list[tuple[int, int]] = []
+
+    def end_period(self, at_ms: int) -> None:
+        minutes = (at_ms - self.began_ms) / 60_000
+        p95_ms = percentile_ms(self.latencies, 0.95) or 0.0
+        self.periods.extend((p95_ms, self.passed / minutes, self.hung / minutes))
+        del self.periods[: -3 * PERIODS]
+        known = self.periods[: -3 * UNSETTLED] or self.periods[:3]
+        p95_ms, passed, hung = (median_high(known[n::3]) for n in range(3))
+        self.usual = Usual(float(f"{p95_ms:.3g}"), passed, hung, len(known) // 3)
+        self.began_ms, self.passed, self.hung, self.latencies = at_ms, 0, 0, {}
+
+    def waited(self, at_ms: int, waited_ms: int) -> None:
+        if self.waits and at_ms - self.waits[-1][0] < PERIOD_MS:
+            at_ms, before_ms = self.waits.pop()
+            waited_ms = max(waited_ms, before_ms)
+        self.waits = [*self.waits[-PERIODS:], (at_ms, waited_ms)]
+
+
+class UsualCalls:
+    """The histories of the services that have had a successful call."""
+
+    def __init__(self) -> None:
+        self.histories = BoundedMap[str, _History](MAX_SETBACKS)
+
+    def add(self, at_ms: int, counts: CallCounts, *, is_down: bool) -> None:
+        """Take one caller's round. An outage ends no period."""
+        service, passed = counts.key[0], counts.calls - counts.errors - counts.given_up
+        if (history := self.histories.get(service)) is None and not passed:
+            return
+        history = history or _History(at_ms - counts.span_ms)
+        self.histories.put(service, history)
+        if counts.longest_ms:
+            history.waited(at_ms, counts.longest_ms)
+        if is_down:
+            return
+        history.passed += passed
+        history.hung += counts.hung
+        if passed > counts.errors:  # The latencies include those of failed calls.
+            add_latencies(history.latencies, counts.latencies)
+        least_ms = PERIOD_MS if history.periods else FIRST_PERIOD_MS
+        if history.passed >= MIN_SUCCESSES and at_ms - history.began_ms >= least_ms:
+            history.end_period(at_ms)
+
+    def of(self, service: str) -> Usual | None:
+        """Return what is usual; None before the first period has ended."""
+        history = self.histories.get(service)
+        return history.usual if history else None
+
+    def longest_ms(self, service: str, now_ms: int) -> float | None:
+        """Return how long calls may take without being remarkable; None: unknown.
+
+        The latest successes count at once. So in an overload, this grows with the
+        queues.
+        """
+        one = self.histories.get(service)
+        if one is None or (one.passed < MIN_SUCCESSES and not one.usual):
+            return None
+        waits = sorted([ms for at, ms in one.waits if now_ms - at < WAITS_KEPT_MS])
+        found = [percentile_ms(one.latencies, 0.95) or 0.0, *one.periods[-3:-2]]
+        found += waits[-RECURRENCES : 1 - RECURRENCES]
+        return max(*found, one.usual.p95_ms if one.usual else 0.0)
