@@ -26,7 +26,7 @@ from registry.commands.printing.output import (
     wide_option,
 )
 from registry.errors import NotDown
-from registry.support.wording.phrases import ago
+from registry.support.wording.phrases import ago, error_text
 from registry.wire.outages import Called, ServiceCallers
 from registry.wire.states import Caller, HealthState, ServiceHealth, ServiceProblem
 from registry.wire.traffic import Traffic
@@ -36,7 +36,9 @@ STATES = {
     "idle": "has no listed instance, and no caller misses it",
     "unknown": "is unknown: no service had this name",
 }
-OPTIONAL_COLUMNS = ("errors", "given up", "calls/s", "p95 ms", "asks by", "address")
+OPTIONAL_COLUMNS = (
+    "errors", "given up", "most often", "calls/s", "p95 ms", "asks by", "address",
+)  # fmt: skip
 
 
 @click.command()
@@ -50,6 +52,7 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     at any replica. It is shown under the name that it gives itself. Without one, it is
     shown under the name of its token, as the only service at its address, or as the
     address. The rates count the calls that callers have reported in the last minute.
+    In a terminal, `most often` says how most of the bad calls ended.
 
     \b
     Example:
@@ -64,7 +67,7 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     state = None if found.state == "unknown" else state_of(urls, name)
     # The table names the callers. A pipe keeps its first line, which may say "up".
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
-        say_state(state, with_callers=False)
+        say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
         _say_released_state(name, found)
     if found.traffic:
@@ -108,12 +111,16 @@ def _meant(found: ServiceCallers) -> str:
 
 def _use(one: Caller | Called, *, exact: bool) -> dict[str, object]:
     traffic = one.traffic
+    for_terminal = {
+        "given up": traffic and _given_up(traffic),
+        "most often": traffic and error_text(traffic.commonest_error),
+    }
     return {
         "asks by": list(one.ways),
         "last seen": one.last_seen if exact else ago(one.last_seen),
         "calls/s": traffic and _number(traffic.calls_per_second),
         "errors": traffic and f"{_number(traffic.error_ratio * 100)}%",
-        **({"given up": traffic and _given_up(traffic)} if is_terminal() else {}),
+        **(for_terminal if is_terminal() else {}),
         "p95 ms": traffic and _number(traffic.p95_ms),
     }
 
@@ -137,10 +144,12 @@ def _latency(ms: float) -> str:
 def _traffic_text(traffic: Traffic) -> str:
     times = {"p50": traffic.p50_ms, "p95": traffic.p95_ms, "p99": traffic.p99_ms}
     given_up = _given_up(traffic) if is_terminal() else ""
+    error = error_text(traffic.commonest_error) if is_terminal() else ""
     parts = (
         f"{_number(traffic.calls_per_second)} calls/s",
         f"{_number(traffic.error_ratio * 100)}% errors",
         given_up and f"{given_up} given up",
+        error and f"most often: {error}",
         *(f"{name} {_latency(ms)}" for name, ms in times.items() if ms is not None),
     )
     return ", ".join(filter(None, parts))

@@ -34,9 +34,10 @@ from registry.state.catalog.causes.cause_wording import (
     in_the_past,
     without_codes,
 )
-from registry.support.wording.phrases import ago
+from registry.support.wording.phrases import MANY_ERRORS, ago
 from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
+from registry.wire.traffic import Traffic
 
 # If so many services get equal problems within this time, only the first is described.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
@@ -122,9 +123,11 @@ class Headlines:
 # -- words
 
 
-def colour_of(state: ServiceHealth) -> str:
-    """Return the colour of a service's headline."""
-    return COLOURS.get(state.health, "")
+def colour_of(state: ServiceHealth, traffic: Traffic | None = None) -> str:
+    """Return the colour of a service's headline. It is not green above many errors."""
+    colour = COLOURS.get(state.health, "")
+    has_many_errors = traffic and traffic.error_ratio >= MANY_ERRORS
+    return "" if colour == "green" and has_many_errors else colour
 
 
 def headline_of(state: ServiceHealth) -> str:
@@ -296,11 +299,13 @@ def _began_s(state: ServiceHealth) -> float:
     return 0
 
 
-def say_state(state: ServiceHealth, *, with_callers: bool = True) -> None:
+def say_state(
+    state: ServiceHealth, *, with_callers: bool = True, traffic: Traffic | None = None
+) -> None:
     """Describe a service above a command's result; in a pipe, on stderr."""
     say_causes([state])
     lines = state_lines(state, with_callers=with_callers)
-    say_problem(lines, colour_of(state), err=not is_terminal())
+    say_problem(lines, colour_of(state, traffic), err=not is_terminal())
 
 
 def status_word(status: str, cause: object, breaker: object = None) -> str:

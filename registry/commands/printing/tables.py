@@ -14,6 +14,7 @@ copies it as one line.
 A compact table has one line for each row instead, and leaves out what does not fit.
 """
 
+import re
 import textwrap
 from bisect import insort
 from collections.abc import Iterable, Sequence
@@ -22,6 +23,8 @@ from statistics import median_low
 from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
+
+from registry.support.wording.phrases import MANY_ERRORS
 
 # How `output.plain` writes a missing value.
 NOTHING = "-"
@@ -163,7 +166,18 @@ def table_lines(
 
 def _table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> list[_Row]:
     header = [Text(name, style="bold") for name in columns]
-    return [header, *([styled(text) for text in row] for row in rows)]
+    return [header, *(_styled_row(columns, row) for row in rows)]
+
+
+def _styled_row(columns: Sequence[str], row: Sequence[str]) -> _Row:
+    cells = [styled(text) for text in row]
+    errors = cells[columns.index("errors")] if "errors" in columns else Text()
+    if (pct := re.match(r"[\d.]+(?=%)", errors.plain)) and (
+        float(pct[0]) / 100 >= MANY_ERRORS
+    ):
+        errors.style = "red"
+        return [Text(one.plain) if one.style == "green" else one for one in cells]
+    return cells
 
 
 def _lengths(table: Sequence[_Row]) -> list[list[int]]:

@@ -7,6 +7,8 @@ from datetime import datetime
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 # An age is shown in a unit once it has this many of them: "90 s", not "1 min".
 AGE_UNITS_FROM = 2
+# From this share of errors on, the figure is red, and nothing beside it is green.
+MANY_ERRORS = 0.05
 _STATES = {
     "breaker:disabled": "breaker forced closed",
     "breaker:monitor": "breaker would open",
@@ -24,6 +26,11 @@ def age(age_ms: object) -> str | None:
         if seconds >= AGE_UNITS_FROM * length_s:
             return f"{seconds // length_s} {unit} ago"
     return f"{seconds} s ago"
+
+
+def error_text(error: str) -> str:
+    """Write a ``commonest_error`` as words, such as "status 500" or "no instance"."""
+    return f"status {error}" if error[:1].isdigit() else error.replace("_", " ")
 
 
 def sent_to_failover(service: str) -> str:

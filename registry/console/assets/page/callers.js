@@ -13,7 +13,7 @@ import { Fraction, Mark, Since, latency, perSecond, percent, plural, some } from
 export const ASK_EACH_MS = 5_000;
 const MAX_NAMES = 8; // in a sentence
 const MAX_SERVICES = 6; // at a time in a dialog; each costs a request
-const MANY_ERRORS = 0.05;
+const MANY_ERRORS = 0.05, MOST_ERRORS = 0.5;
 
 export const isServiceName = (name) => /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/.test(name);
 export const isRemoteService = (name) => /^[^@]+@[a-z0-9_-]{1,63}$/.test(name) && isServiceName(plainName(name));
@@ -61,10 +61,22 @@ export const givenUp = (traffic) => hasGivenUp(traffic) ? percent(traffic.given_
 export const andGivenUp = (traffic) => hasGivenUp(traffic) ? ` · ${givenUp(traffic)} given up` : "";
 
 export const hasManyErrors = (traffic) => traffic?.error_ratio >= MANY_ERRORS;
-export const trafficText = (traffic) =>
-  `${rate(traffic)} · ${errors(traffic)} errors${andGivenUp(traffic)}${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
 
-const Errors = ({ traffic }) => hasManyErrors(traffic) ? html`<b class="refused">${errors(traffic)}</b>` : errors(traffic);
+// "status 500", "refused" or "timeout"; empty if no call failed, or the replica does not say how.
+export const commonestError = ({ commonest_error: error = "" }) => /^\d/.test(error) ? `status ${error}` : error.replaceAll("_", " ");
+const mostOften = (traffic) => commonestError(traffic) && ` (most often: ${commonestError(traffic)})`;
+
+// Nothing is green beside many errors. A state or a verdict then turns grey, as yellow and red stand for other states.
+export const levelBeside = (level, traffic) => level === "ok" && hasManyErrors(traffic) ? "calm" : level;
+
+// [level, why] for a listed instance whose own calls fail; otherwise false.
+export const failureOf = (traffic) => hasManyErrors(traffic)
+  && [traffic.error_ratio >= MOST_ERRORS ? "bad" : "warn", `${errors(traffic)} of its calls failed in the last minute`];
+
+export const trafficText = (traffic) =>
+  `${rate(traffic)} · ${errors(traffic)} errors${andGivenUp(traffic)}${mostOften(traffic)}${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
+
+export const Errors = ({ traffic }) => hasManyErrors(traffic) ? html`<b class="refused">${errors(traffic)}</b>` : errors(traffic);
 
 // The cells of a row: rate, errors and p95.
 export const figures = (traffic) => traffic ? [rate(traffic), html`<${Errors} traffic=${traffic} />`, latency(traffic.p95_ms)] : ["–", "–", "–"];
@@ -75,12 +87,17 @@ export const ReportedCalls = ({ traffic }) => html`
     <dl>
       <div><dt>Rate</dt><dd>${rate(traffic)}</dd></div>
       <div><dt>Errors</dt><dd><${Errors} traffic=${traffic} /></dd></div>
+      ${commonestError(traffic) && html`<div><dt>Commonest error</dt><dd>${commonestError(traffic)}</dd></div>`}
       ${hasGivenUp(traffic) && html`<div><dt>Given up by callers</dt><dd>${givenUp(traffic)}</dd></div>`}
       <div><dt>Median latency</dt><dd>${latency(traffic.p50_ms)}</dd></div>
       <div><dt>p95 latency</dt><dd>${latency(traffic.p95_ms)}</dd></div>
       <div><dt>p99 latency</dt><dd>${latency(traffic.p99_ms)}</dd></div>
     </dl>
   </section>`;
+
+// For errors that are no problem of the service's state, or not yet.
+export const FailingCalls = ({ traffic, state }) => hasManyErrors(traffic) && !state?.problems.some((one) => one.code === "calls_fail") && html`
+  <p class="refused" id="failing-calls">${errors(traffic)} of the calls failed in the last minute${mostOften(traffic)}.</p>`;
 
 // -- callers
 
@@ -119,10 +136,11 @@ function namedBy(caller) {
 // rows: callers or calls. titles and cells(row): the first two columns.
 function Table({ titles, rows, cells }) {
   const hasTraffic = rows.some((row) => row.traffic), showsGivenUp = rows.some((row) => hasGivenUp(row.traffic));
+  const namesErrors = rows.some((row) => row.traffic?.commonest_error);
   const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : []), ...(showsGivenUp ? ["Given up"] : [])];
   return html`
     <div class="usage scrolls"><table>
-      <thead><tr>${columns.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
+      <thead><tr>${columns.map((title) => html`<th scope="col">${title}</th>`)}${namesErrors && html`<th scope="col" class="commonest">Commonest error</th>`}</tr></thead>
       <tbody>${rows.map((row) => html`
         <tr>
           ${cells(row).map((cell) => html`<td>${cell}</td>`)}
@@ -130,6 +148,7 @@ function Table({ titles, rows, cells }) {
           <td class="dim"><${Since} time=${row.last_seen} /> ago</td>
           ${hasTraffic && figures(row.traffic).map((cell) => html`<td>${cell}</td>`)}
           ${showsGivenUp && html`<td>${givenUp(row.traffic)}</td>`}
+          ${namesErrors && html`<td>${commonestError(row.traffic ?? {}) || "–"}</td>`}
         </tr>`)}</tbody>
     </table></div>`;
 }
@@ -168,7 +187,7 @@ export function Calls({ usage }) {
   const cells = (one) => {
     const [level, word, details] = healthOf(one.service_name, one.health ?? null);
     const listed = details && html`<${Listed} state=${states.unwell.get(one.service_name)} instances=${catalog.instancesOf(one.service_name)} />`;
-    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${word}<//> ${listed}`];
+    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${levelBeside(level, one.traffic)}>${word}<//> ${listed}`];
   };
   return html`
     <section class="card" aria-label="What it calls">

@@ -4,6 +4,7 @@ import { Buttons, OBSTACLES, deregister, drain, drainHost, forceClosed, forceOpe
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
+import { failureOf, levelBeside } from "./callers.js";
 import { useCatalog, usePicture } from "./catalog.js";
 import { html, useEffect } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -15,6 +16,7 @@ import { forbidden, stateOf } from "./service.js";
 import { Sharing } from "./sharing.js";
 import { siteOf } from "./site.js";
 import { hasBreakerCause, judge, reason } from "./verdicts.js";
+import { useAllTraffic, useInstanceTraffic } from "./versions.js";
 import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural, useClock, exactTime } from "./words.js";
 
 const LOOK_EACH_MS = 5_000; // heartbeats cause no events, so we poll
@@ -130,6 +132,7 @@ export function HostButtons({ host }) {
 }
 
 function Host({ one }) {
+  const { byName } = useAllTraffic();
   const all = [...onHost(one.host).values()].flat();
   const others = all.filter((other) => other.service_name !== one.service_name || other.port !== one.port);
   if (!others.length) return null;
@@ -139,7 +142,7 @@ function Host({ one }) {
       <ul>${others.slice(0, MAX_NEIGHBOURS).map((other) => {
         const [level, word] = judge(other);
         return html`<li key=${`${other.service_name} ${other.port}`}>
-          <a href=${link(["services", other.service_name, other.service_id])}>${other.service_name} :${String(other.port)}</a> <${Mark} level=${level}>${word}<//></li>`;
+          <a href=${link(["services", other.service_name, other.service_id])}>${other.service_name} :${String(other.port)}</a> <${Mark} level=${levelBeside(level, byName.get(other.service_name)?.traffic)}>${word}<//></li>`;
       })}</ul>
       ${others.length > MAX_NEIGHBOURS && html`<p><a href=${link(["machines", one.host])}>and ${plural(others.length - MAX_NEIGHBOURS, "more", "more")}</a></p>`}
       <${HostButtons} host=${one.host} />
@@ -187,6 +190,8 @@ export function Instance({ name, id }) {
   const isOther = speaker && told?.instances_at_address > 1 && speaker.service_id !== id;
   const now = isOther ? { ...told, breaker_cause: speaker.breaker_cause, listed: speaker.listed && told.status === "healthy" } : speaker;
   const [level, word] = isGone ? ["warn", "gone"] : now ? judge(now) : ["calm", refused ? "unknown" : "…"];
+  const trafficOf = useInstanceTraffic(name, level === "ok");
+  const failure = level === "ok" && failureOf(trafficOf(address(now), now.version));
   const site = now && !isGone && siteOf(now);
   const isOurs = !isRemote(id);
   const breaker = useBreakers(name, state, Boolean(now?.breaker))(now ?? {});
@@ -195,10 +200,11 @@ export function Instance({ name, id }) {
     <nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a> / <a href=${link(["services", name])}>${name}</a></nav>
     <div class="title">
       <h1 tabindex="-1">${at ?? (now ? address(now) : id)}</h1>
-      <${Mark} level=${level}>${word}<//>
+      <${Mark} level=${failure ? failure[0] : level}>${word}<//>
       ${site && html`<a href=${site} target="_blank" rel="noreferrer noopener">Open ${site}</a>`}
     </div>
     ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
+    ${failure && html`<p class="refused">${failure[1]}.</p>`}
     <${LateCopies} picture=${picture} name=${isOurs ? "" : name} />
     ${now && !isGone && html`
       <p>${now.listed ? `This instance is listed: callers of ${name} see it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "still get its address, because another instance there is healthy" : "do not see it"}.`}${" "}

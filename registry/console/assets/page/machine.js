@@ -3,6 +3,7 @@
 import { MaintenanceButtons } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
+import { levelBeside } from "./callers.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { html, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -11,21 +12,23 @@ import { HIDDEN_SERVICES, RECORD_STATES, useFailures } from "./machines.js";
 import { link } from "./router.js";
 import { may } from "./session.js";
 import { judge, reason } from "./verdicts.js";
+import { useAllTraffic } from "./versions.js";
 import { FindNote, LongList, useNarrow } from "./virtual.js";
 import { Mark, Since, address, plural, some } from "./words.js";
 
 const ASK_EACH_MS = 10_000;
 const TOLD = ["unknown", "none_left", "none_healthy", "draining", "machine_draining"];
 
-function row(registered) {
+// traffic: of the instance's whole service.
+function row(registered, traffic) {
   // Only events say why a breaker is open, and whether its instance is listed all the same.
   const { listed, breaker_cause } = catalog.picture.services.get(registered.service_name)?.get(address(registered)) ?? {};
   const one = { ...registered, listed, breaker_cause };
-  const [level, word] = judge(one);
+  const [judged, word] = judge(one), level = levelBeside(judged, traffic);
   return html`
     <a class="row" data-level=${level} href=${link(["services", one.service_name, one.service_id])}>
       <b>${one.service_name}</b>
-      <span class="why" title=${reason(one)}>${address(one)}${level !== "ok" && ` · ${reason(one)}`}</span>
+      <span class="why" title=${reason(one)}>${address(one)}${judged !== "ok" && ` · ${reason(one)}`}</span>
       <span class="count"><${Mark} level=${level}>${word}${one.status !== "healthy" && one.since && html` for <${Since} time=${one.since} />`}<//></span>
     </a>`;
 }
@@ -33,6 +36,7 @@ function row(registered) {
 export function Machine({ name }) {
   const { picture } = useCatalog();
   const isNarrow = useNarrow();
+  const { byName } = useAllTraffic();
   // No event tells of the maintenance of an empty machine.
   const [writes, setWrites] = useState(0);
   const { body, refused } = useAnswer(path("machines", name), `${picture.lastId} ${writes}`, ASK_EACH_MS);
@@ -69,7 +73,7 @@ export function Machine({ name }) {
         ${hosts.length === 1 && html`<${HostButtons} host=${hosts[0]} />`}
       </section>`}
     <${FindNote} count=${instances.length} instead="The search in the header" />
-    <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${row} />
+    <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${(one) => row(one, byName.get(one.service_name)?.traffic)} />
     <${Explanation} query=${name} state=${picture.lastId} without=${machine ? TOLD : ["unknown"]}
       onlyAdvice=${checks.map((one) => `machine_check_${one.state}`)} causeAt=${causeAt} />`;
 }

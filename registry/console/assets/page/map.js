@@ -4,7 +4,7 @@
 // A box is as wide as its label needs, or its longWords: the usual changes of state must not move it.
 
 import { useAnswer } from "./answer.js";
-import { ASK_EACH_MS, Notes, alphabetically, givenUp, hasGivenUp, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
+import { ASK_EACH_MS, Notes, alphabetically, commonestError, givenUp, hasGivenUp, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./dom.js";
@@ -29,11 +29,13 @@ const around = (name) => link(["map", name]);
 
 // -- nodes and edges
 
-// The reported calls of all rows that one arrow stands for. Percentiles cannot be added up.
+// The reported calls of all rows that one arrow stands for. Percentiles cannot be added up, nor can different commonest errors.
 function callsOf(rows) {
   const reported = rows.filter((one) => one.traffic), sum = (value) => reported.reduce((total, one) => total + value(one), 0);
   const rate = sum(rateOf), mean = (field) => rate && sum((one) => rateOf(one) * (one.traffic[field] ?? 0)) / rate;
-  const traffic = reported.length > 1 ? { calls_per_second: rate, error_ratio: mean("error_ratio"), given_up_ratio: mean("given_up_ratio"), p95_ms: null } : reported[0]?.traffic;
+  const [error, ...others] = new Set(reported.filter((one) => one.traffic.error_ratio).map((one) => one.traffic.commonest_error));
+  const summed = { calls_per_second: rate, error_ratio: mean("error_ratio"), given_up_ratio: mean("given_up_ratio"), p95_ms: null };
+  const traffic = reported.length > 1 ? { ...summed, commonest_error: others.length ? "" : error } : reported[0]?.traffic;
   return { traffic, hasErrors: rows.some((one) => one.hasErrors || hasManyErrors(one.traffic)) };
 }
 
@@ -129,16 +131,19 @@ function Drawing({ nodes, edges, place, titles }) {
       title=${`${byId.get(edge.from).label} → ${byId.get(edge.to).label}: ${trafficText(edge.traffic)}`}>
       <span>${perSecond(rateOf(edge))}</span> <span class=${edge.hasErrors ? "refused" : "dim"}>${percent(edge.traffic.error_ratio)} errors</span>
       ${hasGivenUp(edge.traffic) && html`<span class="dim">${givenUp(edge.traffic)} given up</span>`}
-      ${edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
+      ${edge.hasErrors && commonestError(edge.traffic) ? html`<span class="refused">${commonestError(edge.traffic)}</span>`
+        : edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
     </div>`;
   const box = (node) => {
     const { x, y, ...size } = boxes.get(node.id);
     const called = edges.filter((edge) => edge.from === node.id).map((edge) => byId.get(edge.to).label + (edge.traffic ? ` (${trafficText(edge.traffic)})` : ""));
     const leftOut = node.callers - edges.filter((edge) => edge.to === node.id).length;
+    // A box is not green while calls to it or from it fail.
+    const fails = node.hasErrors || hasManyErrors(node.traffic) || edges.some((edge) => edge.hasErrors && [edge.from, edge.to].includes(node.id));
     const on = () => point(node.id), off = () => point(null);
     return html`
       <a key=${node.id} class=${`map-node ${active && !near.has(node.id) ? "faded" : ""}`} href=${node.href} tabindex="0" title=${node.hint ?? node.label}
-        data-level=${node.level} data-unknown=${node.isUnknown || undefined} aria-current=${node.isCentre}
+        data-level=${fails && node.level === "ok" ? "calm" : node.level} data-unknown=${node.isUnknown || undefined} aria-current=${node.isCentre}
         style=${{ left: `${x}px`, top: `${y}px`, width: `${size.width}px`, minHeight: `${size.height}px` }}
         onMouseEnter=${on} onMouseLeave=${off} onFocus=${on} onBlur=${off}>
         <b>${node.label}</b>

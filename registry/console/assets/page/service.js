@@ -4,7 +4,7 @@ import { DismissButton, OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
-import { CallerNames, Callers, Calls, ReportedCalls, andGivenUp, figures, givenUp, hasGivenUp, isRemoteService, isServiceName, useCallers } from "./callers.js";
+import { CallerNames, Callers, Calls, FailingCalls, ReportedCalls, andGivenUp, failureOf, figures, givenUp, hasGivenUp, isRemoteService, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { LineSample } from "./chart.js";
 import { Copyable } from "./copy.js";
@@ -50,10 +50,12 @@ function placeOf(instance) {
 }
 
 // [level, word, why]. The registry's verdict on a version also stands in the rows of its listed instances.
-// bad: version -> its row in the table of versions, if it does badly.
-function stateIn(bad, one) {
+// bad: version -> its row in the table of versions, if it does badly. calls: the instance's own traffic.
+function stateIn(bad, one, calls) {
   const [level, word] = judge(one), version = level === "ok" && bad.get(one.version ?? "");
-  return version ? ["bad", word, `${verdictOf(version)[1]} version: ${version.reason}`] : [level, word, reason(one)];
+  if (version) return ["bad", word, `${verdictOf(version)[1]} version: ${version.reason}`];
+  const failure = level === "ok" && failureOf(calls);
+  return failure ? [failure[0], word, one.breaker ? reason(one) : failure[1]] : [level, word, reason(one)];
 }
 
 // The instances that are in trouble themselves come before those of a bad version, which may be hundreds.
@@ -112,7 +114,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
   };
   const versionOf = ({ version }) => version && html`${traffic?.versions.length > 1 && html`<${LineSample} style=${styleOf(version)} />`}${version}`;
   const row = (one) => {
-    const [level, word, why] = stateIn(bad, one), calls = trafficOf(address(one), one.version);
+    const calls = trafficOf(address(one), one.version), [level, word, why] = stateIn(bad, one, calls);
     const [rate, errors, p95] = figures(calls);
     return html`
       <a class="row instance" data-level=${level} style=${grid} href=${link(["services", homeOf(one), one.service_id])}>
@@ -239,11 +241,12 @@ export function Service({ name, query }) {
     <${Up} />
     <div class="title">
       <h1 tabindex="-1">${name}</h1>
-      <${Headline} ...${told} />
+      <${Headline} ...${told} traffic=${usage?.traffic} />
       ${usage?.callers.length + usage?.calls.length > 0 && html`<a class="to-map" href=${link(["map", name])}>Show on the map</a>`}
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
     <${LateCopies} picture=${catalog.picture} name=${name} />
     <${StateCard} told=${told} />
+    <${FailingCalls} traffic=${usage?.traffic} state=${told.state} />
     <${Tabs} label=${name} tabs=${tabs} chosen=${query.get("tab")} choose=${choose} />`;
 }

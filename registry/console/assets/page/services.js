@@ -2,7 +2,7 @@
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
-import { Listed, figures, givenUp, hasGivenUp } from "./callers.js";
+import { Listed, figures, givenUp, hasGivenUp, levelBeside } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -84,8 +84,8 @@ const FIGURES = [["calls", "Calls", "calls_per_second"], ["errors", "Errors", "e
 
 const COLUMNS = [
   { id: "name", title: "Service", width: "minmax(0, 2fr)", sortKey: (row) => row.name, draw: Name },
-  { ...STATE, width: "9.5rem", draw: ({ state, health, level }) => health === "down"
-    ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
+  { ...STATE, width: "9.5rem", draw: ({ state, health, level, traffic }) => health === "down"
+    ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${levelBeside(level, traffic)}>${health}<//>` },
   { id: "instances", title: "Instances", width: "minmax(8rem, .5fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
   ...FIGURES,
   { id: "given-up", title: "Given up", width: "5.5rem", isCount: true,

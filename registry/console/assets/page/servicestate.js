@@ -3,6 +3,7 @@
 import { DismissButton, expect, OBSTACLES, removeExpectation } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
+import { levelBeside } from "./callers.js";
 import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -33,12 +34,12 @@ export function useServiceState(name, changes) {
 }
 
 // "degraded for 3 min: 1 listed". The card below repeats none of this.
-export function Headline({ state, trouble }) {
+export function Headline({ state, trouble, traffic }) {
   if (!state) return trouble && html`<${Mark} level="calm">state unknown<//>`;
   if (state.health === "unknown") return null;
   const { counts } = factsOf(state);
   const time = state.since && html` for <${Since} time=${state.since} />`;
-  return html`<${Mark} level=${levelOf(state.health)}>${state.health}${time}${counts && `: ${counts}`}<//>`;
+  return html`<${Mark} level=${levelBeside(levelOf(state.health), traffic)}>${state.health}${time}${counts && `: ${counts}`}<//>`;
 }
 
 function Problems({ state }) {

@@ -3,6 +3,7 @@
 
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
+import { Errors, levelBeside } from "./callers.js";
 import { catalog } from "./catalog.js";
 import { LineSample } from "./chart.js";
 import { html, useMemo, useState } from "./dom.js";
@@ -90,14 +91,15 @@ function basisText(one) {
 }
 
 function Row({ one, style, isCurrent }) {
-  const [level, word] = isCurrent ? verdictOf(one) : ["calm", "unknown"];
+  const [judged, word] = isCurrent ? verdictOf(one) : ["calm", "unknown"];
+  const level = levelBeside(judged, one.traffic);
   const own = one.instances - (one.remote ?? 0);
   const here = html`<${Fraction} part=${one.listed} whole=${own} sentence=${`${one.listed} of ${own} listed`} />`;
   const figures = {
     Instances: one.remote ? html`${here} + ${one.remote} remote` : here,
     Share: percent(one.share_pct / 100),
     Calls: one.calls.toLocaleString("en"),
-    Errors: one.calls ? percent(one.errors / one.calls) : "–",
+    Errors: one.calls ? html`<${Errors} traffic=${{ error_ratio: one.errors / one.calls }} />` : "–",
     p95: latency(one.p95_ms),
   };
   return html`

@@ -185,3 +185,42 @@ async def test_given_up_calls_show_beside_the_errors() -> None:
         await page.click("a", "Show on the map")
         await page.until_has(".map-figures", "50 % given up")
         assert page.complaints == []
+
+
+async def test_failing_calls_are_named_and_nothing_beside_them_is_green() -> None:
+    async with running() as harness, browsing() as page:
+        await harness.add("shop", host="10.0.0.1", port=80, service_id="shop")
+        await harness.add("web", port=81)
+        await note_callers(harness, [("web", "shop")])
+        # So few calls leave the service healthy.
+        sent = {
+            "service": "shop",
+            "instance": "shop",
+            "outcome": "error",
+            "status": 500,
+        }
+        headers = {"X-Registry-Caller": "web"}
+        await harness.request("POST", "/report", body=sent, headers=headers)
+        await harness.context.traffic.report()
+        await harness.context.reports._counter.report()
+
+        for place, selector, *texts in (
+            ("services/shop", "#failing-calls", "100 %", "most often: status 500"),
+            ("services/shop", ".instance[data-level=bad]", "100 % of its calls failed"),
+            ("services/shop?tab=calls", "[aria-label=Callers] tr", "status 500"),
+            ("services/shop/shop", ".title [data-level=bad]", "listed"),
+            ("map", ".map-figures", "100 % errors", "status 500"),
+            ("map/shop", ".map-node[aria-current]", "healthy", "status 500"),
+        ):
+            await page.open(f"{harness.url}/#/{place}")
+            await page.until_has(selector, *texts)
+            await page.until_gone("main [data-level=ok]:is(.title *, .map-node)")
+        await page.open(f"{harness.url}/#/services/web?tab=calls")
+        await page.until_has(
+            "[aria-label='What it calls'] [data-level=calm]", "healthy"
+        )
+        await page.open(f"{harness.url}/#/machines/10.0.0.1")
+        await page.until_has(".row[data-level=calm]", "shop", "listed")
+        await page.open(f"{harness.url}/#/services")
+        await page.until_has(".row:has(.mark[data-level=calm])", "shop", "100 %")
+        assert page.complaints == []

@@ -208,6 +208,8 @@ async def test_a_policy_can_be_written_as_json() -> None:
         await page.write(typed, into=JSON)
         await page.write("1500", into="#field-timeout_ms")
         await page.until_shows("Each try waits up to 1.5 s")
+        await page.write("1200", into="#field-may_wait_ms")
+        await page.until_shows("A call may wait 1.2 s")
         await page.until_shows("in proportion to its weight")
         chosen = "document.getElementById('field-balancing.policy').value"
         assert await page.tell(chosen) == "weighted"
@@ -217,6 +219,7 @@ async def test_a_policy_can_be_written_as_json() -> None:
 
         stored = (await harness.get(POLICY)).json
         assert (stored["explicit"], stored["timeout_ms"]) == (["retry"], 1_500)
+        assert stored["may_wait_ms"] == 1_200
         assert stored["balancing"] == full(DEFAULT)["balancing"] | {
             "policy": "weighted"
         }

@@ -1,6 +1,7 @@
 """What the commands say about outages and callers, against canned answers."""
 
 import json
+import re
 import time
 from collections.abc import Iterator
 
@@ -21,7 +22,7 @@ from tests.support.why_answers import NOTHING_FOUND, why_answer
 
 AT = "2026-01-22T23:54:00Z"
 TRAFFIC = {"calls_per_second": 12.4, "error_ratio": 0.0002, "p95_ms": 8.25}
-TRAFFIC["given_up_ratio"] = 0.5
+TRAFFIC |= {"given_up_ratio": 0.5, "commonest_error": "503"}
 SHOP = {"name": "shop", "named_by": "itself", "ways": ["watch"], "last_seen": AT}
 CHECKOUT = {
     "service_name": "checkout", "since": AT, "reason": "ended", "address": "h:80",
@@ -184,6 +185,16 @@ def test_given_up_calls_show_without_changing_piped_output(server, monkeypatch) 
     assert "given up" not in piped.stdout.lower()
     assert "50% of the calls were given up" in piped.stderr
     assert "errors, 50% given up" in run(server.url, "callers", "checkout").stdout
+
+
+def test_only_a_terminal_gets_the_commonest_error(server, monkeypatch) -> None:
+    assert "503" not in run(server.url, "callers", "checkout").stdout
+    monkeypatch.setattr("registry.commands.look.callers.is_terminal", lambda: True)
+
+    shown = run(server.url, "callers", "checkout").stdout
+
+    assert "most often: status 503" in shown
+    assert re.search(r"^shop .* 0.02% +50% +status 503", shown, re.MULTILINE)
 
 
 def test_a_refused_dismissal_does_not_stop_the_others(server: CannedServer) -> None:

@@ -109,3 +109,20 @@ def test_a_sentence_moves_down_if_one_of_its_words_would_not_fit() -> None:
     lines = table_lines(("who", "request"), [("w" * 50, request)], 80)
 
     assert lines[-1].plain == f"  {request}"
+
+
+@pytest.mark.parametrize(
+    ("errors", "styles"),
+    [
+        ("100%", ["red", ""]),
+        ("5.0%", ["red", ""]),
+        ("4.9%", ["", "green"]),
+        ("<0.1%", ["", "green"]),
+        ("-", ["", "green"]),
+    ],
+)
+def test_nothing_is_green_beside_many_errors(errors: str, styles: list[str]) -> None:
+    (_, line), _ = compact_lines(("errors", "state"), [(errors, "healthy")], 80, ())
+
+    shown = {line.plain[span.start : span.end]: span.style for span in line.spans}
+    assert [shown.get(cell, "") for cell in (errors, "healthy")] == styles
