@@ -86,8 +86,15 @@ GROUPS: dict[str, dict[str, Row]] = {
             "service_name"),
         "registry_service_latency_seconds": (GAUGE, "Latency of a service at"
             " percentiles 50, 95 and 99, within 10%", "service_name percentile"),
-        "registry_service_likely_cause": (GAUGE, "1 if a service with a problem"
-            " probably fails because the service `cause` does", "service_name cause"),
+        "registry_service_commonest_error": (GAUGE, "1 for the commonest result of a"
+            " service's failing calls: a status, refused, timeout, reset, hung or"
+            " no_instance", "service_name result"),
+        "registry_service_slow": (GAUGE, "1 while most calls of a service take far"
+            " longer than usual", "service_name"),
+        "registry_service_usual_latency_seconds": (GAUGE, "The usual p95 of a service"
+            " that is slow", "service_name"),
+        "registry_service_likely_cause": (GAUGE, "1 if a service probably fails, or is"
+            " slow, because of the service `cause`", "service_name cause"),
         "registry_service_contact": (GAUGE, "1 if a service names an owner or a"
             " runbook; `runbook_url` is set for http(s) links",
             "service_name owner runbook runbook_url"),

@@ -429,6 +429,11 @@ ADVICE = {
     " depends on: `registry callers {service}`. If it has a healthy failover, drain"
     " its instances to send the calls there. `registry expect {service} 0` ends this"
     " page, but also turns off the page for losing all its instances",
+    "service_may_wait": "If its calls are meant to wait, as long polls or slow reports"
+    " do, set `may_wait_ms` in its policy",
+    "service_slow": "check its load, its last deployment and what it depends on:"
+    " `registry callers {service}`. `registry canary {service} --instances` shows if"
+    " all instances are slow",
     "service_calls_fail_there": "its failover takes the calls: mend the instances"
     " there, or start one here. To accept the outage: `registry dismiss {service}`",
     "service_failed_over": "bring an instance back here; the calls return by"

@@ -7,6 +7,7 @@ from typing import Literal
 from msgspec import Struct
 
 from registry.state.catalog.causes.cause_kinds import CauseKind
+from registry.support.wording.phrases import latency_text
 from registry.wire.reading import Essential
 from registry.wire.times import Time
 from registry.wire.traffic import Traffic
@@ -67,7 +68,8 @@ class Caller(Struct, omit_defaults=True):
 class ServiceProblem(Struct):
     """One thing that is wrong. `cause` is that of the instance at `address`.
 
-    Both may be empty. `since` is null if it is not known.
+    Both may be empty. `since` is null if it is not known. If calls fail, `detail`
+    names their commonest result.
     """
 
     code: Essential[ProblemCode]
@@ -77,6 +79,7 @@ class ServiceProblem(Struct):
     cause_kind: CauseKind
     address: str
     advice: str
+    detail: str = ""
 
 
 class LastChange(Struct):
@@ -88,18 +91,35 @@ class LastChange(Struct):
     address: str
 
 
+class Slowness(Struct, frozen=True):
+    """Most calls of the last minute took far longer than is usual."""
+
+    p95_ms: Essential[float]
+    usual_p95_ms: Essential[float]
+    since: Essential[Time]
+
+    @property
+    def text(self) -> str:
+        """Such as "p95 1.8 s, usually 15 ms"."""
+        now, usual = latency_text(self.p95_ms), latency_text(self.usual_p95_ms)
+        return f"p95 {now}, usually {usual}"
+
+
 class LikelyCause(Struct):
-    """The service whose failure probably makes this one fail, judged by reported calls.
+    """The service that probably makes this one fail or slow, judged by reported calls.
 
     `chain` leads from this service's own dependency to `service_name`. `change` says
     what changed there just before, and may be empty. Services that the client may not
     discover are left out, so `service_name` may be empty, too.
+    `version` is set if a version of `service_name` sends requests that fail, while
+    those of other callers work. `service_name` may then be this service itself.
     """
 
     service_name: Essential[str]
     text: Essential[str]
     chain: list[str]
     change: str
+    version: str = ""
 
 
 class ServiceHealth(Struct, omit_defaults=True):
@@ -111,7 +131,8 @@ class ServiceHealth(Struct, omit_defaults=True):
     the failover of its policy while that takes the calls.
     `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
     these. `retired` of the `listed` instances do not count for `expected`, as their
-    version is rolled back or retired.
+    version is rolled back or retired. `slow` does not change `health`. A call is
+    overdue after `overdue_ms`, if that is known.
     """
 
     service_name: Essential[str]
@@ -139,6 +160,8 @@ class ServiceHealth(Struct, omit_defaults=True):
     failed_over_to: str | None
     retired: int = 0
     likely_cause: LikelyCause | None = None
+    slow: Slowness | None = None
+    overdue_ms: int = 0
 
     @property
     def others(self) -> int:
@@ -180,6 +203,7 @@ class HealthList(Struct):
 
     The worst come first, and among equals those with callers, then the newest. Unless
     `left_out` counts some, every other service with an instance is healthy.
+    `slow` has the first of the `slow_count` services that are slow, healthy or not.
     """
 
     services: list[ServiceHealth]
@@ -187,6 +211,13 @@ class HealthList(Struct):
     # It has the fields of ``HealthCounts``, and the states that a newer replica adds.
     counts: Essential[dict[str, int]]
     together: Together | None
+    slow: list[ServiceHealth] = []
+    slow_count: int = 0
+
+    @property
+    def described(self) -> list[ServiceHealth]:
+        """The `services`, and then the healthy ones that are slow."""
+        return [*self.services, *(s for s in self.slow if s.health == "healthy")]
 
     def having(self, health: str) -> list[ServiceHealth]:
         """Return the listed services that are in this state."""
@@ -205,7 +236,9 @@ class HealthList(Struct):
             elif one.health in counts:
                 counts[one.health] -= 1
         together = self.together if counts.get(HealthState.DOWN) else None
-        return HealthList(kept, self.left_out, counts, together)
+        slow = [one for one in self.slow if is_wanted(one.service_name)]
+        slow_count = self.slow_count - len(self.slow) + len(slow)
+        return HealthList(kept, self.left_out, counts, together, slow, slow_count)
 
 
 class Expectation(Struct):

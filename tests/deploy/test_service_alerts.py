@@ -22,7 +22,9 @@ from registry.state.catalog.policies.policy import (
     Subset,
 )
 from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.wire.advice import ADVICE
 from tests.deploy.promtool import play
+from tests.support.paced_calls import counts_of
 from tests.support.service_metrics import Platform
 
 pytestmark = pytest.mark.slow
@@ -31,7 +33,7 @@ STEP_S, SCRAPE_S, MINUTE = 5, 15, 60
 JOB = "service-registry"
 DOWN, DEGRADED = "RegistryServiceDown", "RegistryServiceDegraded"
 CALLS_FAIL, NO_LEADER = "RegistryServiceCallsFail", "RegistryServiceHasNoLeader"
-FAILED_OVER = "RegistryServiceFailedOver"
+FAILED_OVER, SLOW = "RegistryServiceFailedOver", "RegistryServiceSlow"
 OURS = 'alertname=~"RegistryService[A-Z].*|.*LeftOut|.*Many.*", service_name=~"shop|"'
 PAYMENTS = {"owner": "payments", "runbook": "https://wiki/shop"}
 V1_ONLY = Policy(routes=(Route(subset=Subset(version="v1")),))
@@ -105,10 +107,11 @@ class Night(Platform):
         section = {DOWN: "a-service-is-down", DEGRADED: "a-service-is-degraded"}
         section[NO_LEADER] = "a-service-has-no-leader"
         section[FAILED_OVER] = "a-service-is-failed-over"
+        section[SLOW] = "a-service-is-slow"
         anchor = section.get(alert, "calls-to-a-service-fail")
         notes = {"summary": summary, "try": advice, "service_runbook": runbook}
         notes |= {"runbook": f"docs/operations/on-call.md#{anchor}", "runbook_url": url}
-        if alert in (DOWN, DEGRADED, CALLS_FAIL):
+        if alert in (DOWN, DEGRADED, CALLS_FAIL, SLOW):
             notes["likely_cause"] = cause
         expected = {
             "exp_labels": {name: value for name, value in labels.items() if value},
@@ -385,7 +388,37 @@ async def test_calls_that_all_hang_are_a_page_in_three_minutes(at):
     await at.passes(2 * MINUTE, each=hang)
     await at.passes(MINUTE, fires=[DOWN], each=hang)
     down = "is down: its instances are listed, but nearly all calls fail"
-    at.says(DOWN, f"The service shop {down}; callers give up 100% of them", WHY)
+    how = "callers give up 100% of them; most often: hung"
+    at.says(
+        DOWN, f"The service shop {down}; {how}", f"{ADVICE['service_may_wait']}. {WHY}"
+    )
+    at.check()
+
+
+async def test_a_page_names_the_commonest_result(at):
+    at.up()
+    fail = partial(at.call, 9, 9, server_errors=9, results={"500": 9})
+    await at.passes(3 * MINUTE, each=fail)
+    down = "is down: its instances are listed, but nearly all calls fail"
+    at.says(DOWN, f"The service shop {down}; most often: status 500", WHY)
+    at.check()
+
+
+async def test_a_slow_service_is_a_ticket_until_it_recovers(at):
+    def call(ms):
+        counts = counts_of("web>shop", [ms] * 20, 1_000 * STEP_S)
+        at.apply(NoteTraffic(items=(counts,), at_ms=at.clock.wall_ms()))
+
+    at.up(metadata=PAYMENTS)
+    await at.passes(2 * MINUTE, fires=[], each=partial(call, 15))
+    await at.passes(11 * MINUTE, fires=[], each=partial(call, 1_800))
+    await at.passes(MINUTE, each=partial(call, 1_800))
+    await at.passes(MINUTE, fires=[f"{SLOW}@payments"], each=partial(call, 1_800))
+    summary = "The service shop is slow: p95 1.76s, usually 15.4ms"
+    advice = "`registry why shop` says since when, and what to do."
+    at.says(SLOW, summary, advice, "payments", *[PAYMENTS["runbook"]] * 2)
+    await at.passes(4 * MINUTE, each=partial(call, 15))
+    await at.passes(MINUTE, fires=[], each=partial(call, 15))
     at.check()
 
 

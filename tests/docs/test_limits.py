@@ -522,6 +522,7 @@ BOUNDS = {
     "failing addresses": f"{limits.MAX_SETBACKS:,}",
     "services with failing calls": f"{limits.MAX_SETBACKS:,}",
     "dependencies whose onset": f"{onsets.MAX_ONSETS:,} each",
+    "dependencies whose calls are compared": f"{limits.MAX_DEPENDENCIES:,}",
     "services that the search for a likely": f"{likely_causes.MAX_VISITED}",
     "xDS: built resources": _size(resource_cache.MAX_CACHED_BYTES),
 }

@@ -48,6 +48,7 @@ class Story(CatalogDriver):
                     failed=lambda _: self.calls, failing=FailingCalls()
                 ),
                 comparisons=SimpleNamespace(worse=lambda _: ()),
+                slowdowns=SimpleNamespace(of=lambda _: None),
             ),
             "web",
             now_ms=0,

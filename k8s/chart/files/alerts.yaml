@@ -237,7 +237,7 @@ groups:
             or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
             or on (job) registry_raft_caught_up{job="service-registry"} == 1))
       - alert: RegistryServiceDown
-        # A change of a label would resolve the alert and begin another one. So this rule and the next four take `owner` from
+        # A change of a label would resolve the alert and begin another one. So this rule and the next five take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
         # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
         # minutes after the service is back, in case it fails again. Failing calls count from any replica, as one that has just
@@ -269,6 +269,8 @@ groups:
             is down: its instances are listed, but nearly all calls fail
             {{- range query (printf "topk(1, registry_service_given_up_ratio{job=%q, service_name=%q} >= 0.05 and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             ; callers give up {{ humanizePercentage .Value }} of them{{ end }}
+            {{- range query (printf "topk(1, registry_service_commonest_error{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            ; most often: {{ .Labels.result | reReplaceAll "^([0-9])" "status $1" | reReplaceAll "_" " " }}{{ end }}
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='crashing'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             keeps crashing
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
@@ -285,6 +287,8 @@ groups:
             Its likely cause is the service {{ .Labels.cause }}.
             {{ end }}{{ range query (printf "topk(1, registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             {{ .Value }} services went down within one minute: `registry doctor` looks for a common cause.
+            {{ end }}{{ range query (printf "topk(1, registry_service_commonest_error{job=%q, service_name=%q, result=~'hung|timeout'} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            If its calls are meant to wait, as long polls or slow reports do, set `may_wait_ms` in its policy.
             {{ end }}`registry why {{ $labels.service_name }}` says since when, why, and who calls it.
           likely_cause: >-
             {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
@@ -346,9 +350,13 @@ groups:
             : {{ humanizePercentage .Value }} in the last minute{{ end }}
             {{- range query (printf "topk(1, registry_service_given_up_ratio{job=%q, service_name=%q} >= 0.05 and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             , and callers give up another {{ humanizePercentage .Value }}{{ end }}
+            {{- range query (printf "topk(1, registry_service_commonest_error{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            ; most often: {{ .Labels.result | reReplaceAll "^([0-9])" "status $1" | reReplaceAll "_" " " }}{{ end }}
           try: >-
             {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}{{ range query (printf "topk(1, registry_service_commonest_error{job=%q, service_name=%q, result=~'hung|timeout'} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            If its calls are meant to wait, as long polls or slow reports do, set `may_wait_ms` in its policy.
             {{ end }}`registry why {{ $labels.service_name }}` names the callers with the most errors.
           likely_cause: >-
             {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
@@ -389,10 +397,48 @@ groups:
           try: >-
             {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}{{ range query (printf "topk(1, registry_service_commonest_error{job=%q, service_name=%q, result=~'hung|timeout'} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            If its calls are meant to wait, as long polls or slow reports do, set `may_wait_ms` in its policy.
             {{ end }}`registry why {{ $labels.service_name }}` says what is wrong, and what to do.
           likely_cause: >-
             {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
           runbook: docs/operations/on-call.md#a-service-is-degraded
+          service_runbook: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryServiceSlow
+        # This looks back, as the share of slow calls may dip. A service whose calls fail has an alert already.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceSlow"}
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
+              or on (job, service_name) registry_service_slow{job="service-registry"})
+            and on (job, service_name)
+              (max_over_time(registry_service_slow{job="service-registry"}[3m]) and on (job, instance) registry:chosen_replica)
+            unless on (job, service_name) ALERTS{job="service-registry", alertname=~"RegistryService(Down|CallsFail)", alertstate="firing"}
+            or ALERTS{job="service-registry", alertname="RegistryServiceSlow", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            The service {{ $labels.service_name }} is slow
+            {{- range query (printf "topk(1, registry_service_latency_seconds{job=%q, service_name=%q, percentile='95'} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            : p95 {{ humanizeDuration .Value }}{{ end }}
+            {{- range query (printf "topk(1, registry_service_usual_latency_seconds{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            , usually {{ humanizeDuration .Value }}{{ end }}
+          try: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}`registry why {{ $labels.service_name }}` says since when, and what to do.
+          likely_cause: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
+          runbook: docs/operations/on-call.md#a-service-is-slow
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-

@@ -49,7 +49,7 @@ from registry.diagnosis.refused_tokens import TOKEN_REFUSED
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.state.catalog.causes.cause_wording import cause_after_status, cause_text
 from registry.state.catalog.instances.named_checks import NOT_PROBED, NOT_REPORTED
-from registry.support.wording.phrases import age
+from registry.support.wording.phrases import age, latency_text
 from registry.wire.advice import ADVICE
 from registry.wire.explanations import (
     MAX_GONE,
@@ -129,7 +129,9 @@ def _states_in(answer: Why) -> list[ServiceHealth]:
     """Return the states that are worth saying, the worst first."""
     states, down = answer.states or [], HealthState.DOWN
     if len(states) > 1:
-        states = [one for one in states if one.problems or one.has_ended_drained]
+        states = [
+            one for one in states if one.problems or one.slow or one.has_ended_drained
+        ]
     return sorted(
         states, key=lambda s: (s.health != down, not s.problems, not s.caller_count)
     )
@@ -152,16 +154,29 @@ def _say_states(
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
         lines = one.lines(told=told, with_advice=with_advice and len(states) == 1)
+        lines.insert(1, f"  last minute: {_calls_text(one.state)}")
         say_problem(lines, colour_of(one.state), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
     if others := [s.service_name for s in states if s.service_name not in named]:
         say(f"also {some_of(others, len(others))}")
 
 
+def _calls_text(state: ServiceHealth) -> str:
+    parts = ["no completed call was reported"]
+    if calls := state.traffic:
+        parts = [
+            f"{calls.calls_per_second:g} calls/s",
+            f"{100 * calls.error_ratio:.3g}% errors",
+        ]
+        parts += [f"p95 {latency_text(calls.p95_ms)}"] if calls.p95_ms else []
+    overdue = f"; a call is overdue after {latency_text(state.overdue_ms)}"
+    return ", ".join(parts) + overdue * bool(state.overdue_ms)
+
+
 def _note_states(states: Sequence[ServiceHealth]) -> None:
     """Say the states on stderr, since the lines of a pipe only count instances."""
     for one in states[:MAX_DESCRIBED]:
-        if one.health != HealthState.HEALTHY:
+        if one.health != HealthState.HEALTHY or one.slow:
             note(*state_lines(one, with_advice=True))
 
 

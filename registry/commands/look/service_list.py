@@ -190,7 +190,7 @@ def _show_states(
 
     ``listed`` is None if the token may not list all services.
     """
-    say_causes(states.services)
+    say_causes(states.described)
     if states.together:
         say(together_line(states.together), colour="red")
     troubled = [one for one in states.services if one.problems]
@@ -203,7 +203,7 @@ def _show_states(
     empty = None if listed is None else ServiceCounts("", instances=0, healthy=0)
     rows = [
         _row(one.service_name, one.health, counted.pop(one.service_name, empty), one)
-        for one in states.services
+        for one in states.described
     ]
     # The answer does not tell healthy services from those that it has left out.
     rest = None if states.left_out else HealthState.HEALTHY
@@ -212,7 +212,12 @@ def _show_states(
     healthy = sum(row["state"] == HealthState.HEALTHY for row in rows)
     is_short = bool(first) and healthy > MAX_HEALTHY_ROWS and not every
     if is_short:
-        table = [row for row in table if row["state"] != HealthState.HEALTHY]
+        slow = {one.service_name for one in states.slow}
+        table = [
+            row
+            for row in table
+            if row["state"] != HealthState.HEALTHY or row["service"] in slow
+        ]
     if table and (first or outages.unknown_count):
         say("")
     print_rows(table, optional=(), wide=wide)

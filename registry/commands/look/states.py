@@ -35,6 +35,7 @@ from registry.state.catalog.causes.cause_wording import (
     without_codes,
 )
 from registry.support.wording.phrases import MANY_ERRORS, ago
+from registry.wire.advice import ADVICE
 from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
 from registry.wire.traffic import Traffic
@@ -133,7 +134,8 @@ def colour_of(state: ServiceHealth, traffic: Traffic | None = None) -> str:
 def headline_of(state: ServiceHealth) -> str:
     """Such as "shop is degraded since …: 1 listed of 3 expected"."""
     since = f" since {state.since} ({plain(ago(state.since))})" if state.since else ""
-    return f"{state.service_name} is {state.health}{since}: {state.summary}"
+    but = ", but slow" if state.slow and not state.problems else ""
+    return f"{state.service_name} is {state.health}{since}{but}: {state.summary}"
 
 
 def details_of(state: ServiceHealth) -> str:
@@ -148,7 +150,7 @@ def details_of(state: ServiceHealth) -> str:
         if change and not state.drained:
             cause = _cause(change.cause)
         parts.append(_joined(state.summary, cause))
-    return "; ".join(parts)
+    return "; ".join([*parts, f"slow: {state.slow.text}"] if state.slow else parts)
 
 
 def state_lines(
@@ -164,11 +166,16 @@ def state_lines(
         is_told = (one.address, one.cause) in told
         if is_told and one.code == "unhealthy":
             continue  # The headline has the number.
-        lines.append(f"problem: {one.text}")
+        detail = f" ({one.detail})" if one.detail and is_terminal() else ""
+        lines.append(f"problem: {one.text}{detail}")
         if one.cause and not is_told:
             lines.append(f"  cause: {_joined(one.address, _cause(one.cause))}")
         if with_advice and one.advice:
             lines.append(f"  try: {one.advice}")
+    if slow := state.slow:
+        lines.append(f"slow since {slow.since}: {slow.text}")
+        advice = ADVICE["service_slow"].format(service=shlex.quote(state.service_name))
+        lines += [f"  try: {advice}"] * with_advice
     change = state.last_change
     if change and (change.address, change.cause) not in told:
         what = _joined(change.address, _cause(change.cause))
@@ -184,9 +191,9 @@ def state_lines(
 
 
 def contact_lines(state: ServiceHealth) -> Iterator[str]:
-    """Yield the owner and the runbook of a service that has a problem."""
+    """Yield the owner and the runbook of a service that has a problem, or is slow."""
     for label, text in (("owner", state.owner), ("runbook", state.runbook)):
-        if text and state.problems:
+        if text and (state.problems or state.slow):
             yield f"{label}: {text}"
 
 
@@ -225,7 +232,10 @@ def say_causes(states: Sequence[ServiceHealth]) -> None:
         if names := [one.service_name for one, _ in others]:
             lines.append(f"  also affected: {some_of(names, len(names))}")
         if cause.service_name:
-            lines.append(f"  try: `registry why {shlex.quote(cause.service_name)}`")
+            command = "canary" if cause.version else "why"
+            lines.append(
+                f"  try: `registry {command} {shlex.quote(cause.service_name)}`"
+            )
         say_problem(lines, err=not is_terminal())
 
 

@@ -52,12 +52,14 @@ class States:
     async def unwell(self, limit: int) -> HealthList:
         """Return the first services that are not healthy, and count all."""
         found = await survey_of(self._context, self._versions, self._sees)
-        first = self._context.pacer.lane("states").paced(found.unwell[:limit])
-        services = [self._described(verdict) async for verdict in first]
+        paced = self._context.pacer.lane("states").paced
+        services = [self._described(one) async for one in paced(found.unwell[:limit])]
+        slow = [self._described(one) async for one in paced(found.slow[:limit])]
         names = HealthCounts.__struct_fields__
         counts = {name: found.counts[HealthState(name)] for name in names}
         left_out = len(found.unwell) - len(services)
-        return HealthList(services, left_out, counts, together(found.down))
+        group = together(found.down)
+        return HealthList(services, left_out, counts, group, slow, len(found.slow))
 
     def of(self, name: str) -> ServiceHealth:
         """Return the state of one service."""
@@ -96,6 +98,8 @@ class States:
             failed_over_to=verdict.failed_over_to or None,
             retired=verdict.retired,
             likely_cause=self._causes.of(verdict, self._sees),
+            slow=verdict.slow,
+            overdue_ms=self._versions.traffic.overdue_ms(name),
         )
 
     def _problem(self, problem: Problem, verdict: ServiceVerdict) -> ServiceProblem:
@@ -107,6 +111,7 @@ class States:
             kind_of(problem.cause),
             problem.address,
             wording.advice_of(problem, verdict),
+            wording.detail_of(problem, verdict, self._catalog),
         )
 
     def _last_change(self, verdict: ServiceVerdict) -> LastChange | None:

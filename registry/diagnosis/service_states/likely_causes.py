@@ -12,7 +12,12 @@ calls that it makes to other services *explain* them if all of this holds:
 4. Nothing suggests that the caller itself is at fault, as when the other service works
    for its other callers, and this caller reaches no service at all.
 
-The cause is the first service on the way whose symptom is not explained.
+The cause is the first service on the way whose symptom is not explained. But if
+that service works for its other callers, and one version of the last caller has nearly
+all of that caller's errors, the cause is that version.
+
+A slow service is explained by the dependency that has become slow, too, and for which
+it waits most of the time. The cause is the last such link.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,7 +26,7 @@ from heapq import heappop, heappush
 from itertools import chain, count, islice
 from typing import NamedTuple
 
-from registry.diagnosis.service_states.recent_changes import changes_before
+from registry.diagnosis.service_states.recent_changes import changes_before, new_version
 from registry.diagnosis.service_states.verdict import (
     FAILING_SHARE,
     MIN_ERRORS,
@@ -30,8 +35,9 @@ from registry.diagnosis.service_states.verdict import (
 )
 from registry.discovery.hidden_names import Sees
 from registry.routing.canaries.versions import Versions
+from registry.routing.traffic.latencies import BUCKET_FACTOR
 from registry.routing.traffic.meter import COMPLETE_MS, SLOW_MS, BadCalls
-from registry.state.catalog.commands import DependencyKey
+from registry.state.catalog.commands import CallCounts, DependencyKey
 from registry.state.catalog.outages.callers import ADDRESS
 from registry.state.catalog.views import Catalog
 from registry.support.wording.enumerations import listed
@@ -50,12 +56,15 @@ MIN_BAD, MOST_SHARE = 10, 0.5
 # A service whose callers report nothing has no symptom. Its own calls then count for so
 # long after they began to fail.
 UNREPORTED_MS = 1_800_000
+# A version is the cause only with this share of its service's errors.
+VERSION_SHARE = 0.9
 # A search looks at so many symptoms, services, and dependencies of each service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
 # The dependencies that rule 4 compares, and the services in between that a text names.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
+SLOW = "is probably slow"
 
 
 class _Step(NamedTuple):
@@ -75,20 +84,43 @@ class LikelyCauses:
 
     def __init__(self, catalog: Catalog, versions: Versions, now_ms: int) -> None:
         self._catalog, self._now_ms = catalog, now_ms
-        self._traffic = versions.traffic
+        self._versions, self._traffic = versions, versions.traffic
         self._verdict = cache(partial(verdict_of, catalog, versions, now_ms=now_ms))
         self._changes = cache(partial(changes_before, catalog))
         self._got_by = cache(self._bad_calls_to)
         self._made_by = cache(self._bad_calls_by)
         self._explanations = cache(self._credible)
+        self._waited_for = cache(self._slowest_dependency)
 
     def of(self, verdict: ServiceVerdict, sees: Sees) -> LikelyCause | None:
-        """Return the cause of a service's failures; None without evidence."""
+        """Return why a service fails or is slow; None without evidence."""
         for symptom in self._symptoms(verdict):
             found = self._search(_Step(verdict.name, symptom))
             if found and found.before and self._is_settled(found):
-                return self._described(verdict, symptom, found.way(), sees)
-        return None
+                is_sure = symptom.total or verdict.health is HealthState.DOWN
+                effect = "probably fails" if is_sure else "may fail"
+                return self._described(verdict.name, effect, found.way(), sees)
+        way = self._slow_way(verdict.name) if verdict.slow else []
+        return self._described(verdict.name, SLOW, way, sees) if way else None
+
+    def _slow_way(self, victim: str) -> list[_Step]:
+        steps: dict[str, _Step] = {}
+        step = self._waited_for(victim)
+        while step and step.service not in (victim, *steps):
+            steps[step.service] = step
+            step = self._waited_for(step.service) if len(steps) < MAX_VISITED else None
+        return list(steps.values())
+
+    def _slowest_dependency(self, service: str) -> _Step | None:
+        slow, recent = self._versions.slowdowns.calls, self._traffic.last_minute
+        found = [
+            (_total_ms(recent(key[0], [key])), _Step(key[0], calls))
+            for key in self._keys_of(service)
+            if (calls := slow(key))
+        ]
+        waited_ms, step = max(found, key=lambda pair: pair[0], default=(0, None))
+        is_most = waited_ms >= EXPLAINED_SHARE * _total_ms(recent(service))
+        return step if is_most else None
 
     def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
         """One caller may have been broken long before the others, so try several."""
@@ -195,13 +227,36 @@ class LikelyCauses:
         is_empty = not self._verdict(cause.service).tally.listed
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
+    def _serves_others(self, step: _Step, caller: str) -> bool:
+        """True if the other callers of a service clearly lack this caller's errors."""
+        service, calls, _ = step
+        keys = [key for key in self._traffic.callers_of(service) if key[2] != caller]
+        others = self._traffic.failed(service, keys := keys[:MAX_COMPARED])
+        expected = 0 if calls.are_slow else calls.share * others.total
+        is_clear = expected >= MIN_BAD and others.bad <= PART_SHARE * expected
+        return is_clear and any(self._traffic.works(k, calls.since_ms) for k in keys)
+
+    def _bad_version(self, service: str, onset_ms: int) -> str:
+        """Return a worse or new version with nearly all errors; empty if none is."""
+        suspects = [version for version, _ in self._versions.comparisons.worse(service)]
+        suspects.append(new_version(self._catalog, service, onset_ms))
+        errors = {
+            version: sum([one.counts.errors + one.counts.given_up for one in rounds])
+            for version, rounds in self._versions.last_minute.of_versions(
+                service
+            ).items()
+        }
+        least = VERSION_SHARE * sum(errors.values())
+        return next((one for one in suspects if errors.get(one, 0) >= least), "")
+
     def _described(
-        self, victim: ServiceVerdict, symptom: BadCalls, way: list[_Step], sees: Sees
+        self, victim: str, effect: str, way: list[_Step], sees: Sees
     ) -> LikelyCause:
         cause, calls, _ = way[-1]
         is_down = self._verdict(cause).health is HealthState.DOWN
         does = "is slow" if calls.are_slow else "hangs" if calls.hang else "fails"
         how = f"take over {SLOW_MS / 1000:g} s" if calls.are_slow else "fail"
+        how = "take far longer than usual" if effect == SLOW else how
         *between, shown = (one.service if sees(one.service) else HIDDEN for one in way)
         callee = shown if sees(cause) else "that service"
         evidence = f"{100 * calls.share:.0f} % of its calls to {callee} {how}"
@@ -210,14 +265,21 @@ class LikelyCauses:
             evidence = evidence.replace("its calls", f"the calls from {caller}", 1)
             through = listed(list(dict.fromkeys(between)), MAX_NAMED)
             evidence = f"it calls {callee} through {through}; {evidence}"
-        is_failing = symptom.total or victim.health is HealthState.DOWN
-        text = f"{victim.name} {'probably fails' if is_failing else 'may fail'} because"
-        text += f" {shown} {'is down' if is_down else does}: {evidence}"
+        evidence += f", since {time_of(calls.since_ms)}" if calls.since_ms else ""
+        reason, version = f"{shown} {'is down' if is_down else does}", ""
+        sender = way[-2].service if between else victim
+        if self._serves_others(way[-1], sender):
+            evidence += f"; {callee} works for its other callers"
+            if version := self._bad_version(sender, calls.since_ms):
+                who = f"version {version} of {sender}" if sees(sender) else HIDDEN
+                reason = f"{who} sends failing requests to {shown}"
+                cause, way = sender, way[:-1]
         return LikelyCause(
             service_name=cause if sees(cause) else "",
-            text=f"{text}, since {time_of(calls.since_ms)}" if calls.since_ms else text,
+            text=f"{victim} {effect} because {reason}: {evidence}",
             chain=[one.service for one in way if sees(one.service)],
             change=self._changes(cause, calls.since_ms) if sees(cause) else "",
+            version=version if sees(cause) else "",
         )
 
 
@@ -238,6 +300,10 @@ def _pooled(found: list[BadCalls], first: BadCalls) -> BadCalls:
     return first._replace(
         total=sum([one.total for one in near]), bad=sum([one.bad for one in near])
     )
+
+
+def _total_ms(counts: CallCounts) -> float:
+    return sum([n * BUCKET_FACTOR**bucket for bucket, n in counts.latencies.items()])
 
 
 def _are_most(calls: BadCalls) -> bool:

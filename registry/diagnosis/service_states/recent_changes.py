@@ -24,8 +24,7 @@ def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
     times = range(onset_ms - BEFORE_MS, onset_ms + AFTER_MS)
     lines = list(catalog.history.of(name))
     first_ms, found = _first_registrations(catalog, name, lines), []
-    newest = max(first_ms, key=first_ms.__getitem__, default="")
-    if newest and len(first_ms) > 1 and first_ms[newest] in times:
+    if newest := new_version(catalog, name, onset_ms):
         at = time_of(first_ms[newest])
         found.append(f"version {newest} of {name} was first registered at {at}")
     set_up_ms = min(first_ms.values(), default=0) + SET_UP_MS
@@ -40,6 +39,14 @@ def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
     if not catalog.counts(name)[1]:  # Otherwise it was a usual deployment.
         found += _of_instances(left, f"{name} stopped or drained")
     return "; ".join(found)
+
+
+def new_version(catalog: Catalog, name: str, onset_ms: int) -> str:
+    """Return the version that was added just before an onset; empty if none was."""
+    first_ms = _first_registrations(catalog, name, list(catalog.history.of(name)))
+    newest = max(first_ms, key=first_ms.__getitem__, default="")
+    times = range(onset_ms - BEFORE_MS, onset_ms + AFTER_MS)
+    return newest if len(first_ms) > 1 and first_ms[newest] in times else ""
 
 
 def _first_registrations(

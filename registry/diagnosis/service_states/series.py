@@ -81,7 +81,7 @@ class ServiceSeries:
         """Judge all services, with pauses.
 
         Without details there is only what alerts need: no service without a problem,
-        unless it has just come back, and no owner, runbook or version.
+        unless it is slow or has just come back, and no owner, runbook or version.
         """
         # A replica that replays its log shows outages that are long over (I10).
         if not self._context.view().caught_up:
@@ -91,7 +91,10 @@ class ServiceSeries:
         degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
         back = await self._back(survey)
         shown: dict[str, ServiceVerdict] = {one.name: one for one in (*down, *degraded)}
-        free = self._max_others - len(degraded) if with_details else 0
+        room = self._max_others - len(degraded)
+        slow = [one for one in survey.slow if not one.problems][:room]
+        shown.update({one.name: one for one in slow})
+        free = room - len(slow) if with_details else 0
         rest = await self._rest(back, shown, free)
         verdicts = [*shown.values(), *rest]
         found: Samples = {
@@ -120,8 +123,9 @@ class ServiceSeries:
         found: dict[tuple[str, ...], float] = {}
         async for verdict in self._lane.paced(shown.values()):
             cause = causes.of(verdict, sees_all)
-            if cause and (with_details or cause.service_name in shown):
-                found[verdict.name, cause.service_name] = 1
+            name = cause.service_name if cause else verdict.name
+            if name != verdict.name and (with_details or name in shown):
+                found[verdict.name, name] = 1
         return {"registry_service_likely_cause": found}
 
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
@@ -275,6 +279,12 @@ def _of_verdict(verdict: ServiceVerdict) -> Iterable[_Sample]:
     yield "registry_service_state", (state,), 1
     for problem in verdict.problems:
         yield "registry_service_problem", (state, problem.code.value), 1
+        if problem.code is ProblemCode.CALLS_FAIL and verdict.calls.commonest:
+            yield "registry_service_commonest_error", (verdict.calls.commonest,), 1
+    if verdict.slow:
+        yield "registry_service_slow", (), 1
+        usual_s = round(verdict.slow.usual_p95_ms / 1000, 7)
+        yield "registry_service_usual_latency_seconds", (), usual_s
     if verdict.runs_elsewhere:
         yield "registry_service_failed_over", (verdict.failed_over_to,), 1
     for kind, count in asdict(verdict.tally).items():

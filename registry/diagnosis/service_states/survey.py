@@ -41,6 +41,8 @@ class Survey:
     # Instances that are lost or unhealthy, unless their service may be empty or is
     # dismissed.
     failed: int
+    # By name. They may be in ``unwell``, too.
+    slow: list[ServiceVerdict]
 
     @property
     def down(self) -> list[ServiceVerdict]:
@@ -59,7 +61,7 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
     suspects.update(versions.comparisons.names(), setbacks.flaps.of_service)
     suspects.update(expectations.by_operator, expectations.left.entries)
-    suspects.update(catalog.failovers.entries)
+    suspects.update(catalog.failovers.entries, versions.slowdowns.names())
     counts: Counter[HealthState] = Counter()
     async for names in lane.slices(catalog.names()):
         for name in names:
@@ -70,7 +72,7 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
                 suspects.add(name)
             elif sees(name):
                 counts[HealthState.HEALTHY] += 1
-    unwell, failed = [], 0
+    unwell, slow, failed = [], [], 0
     async for suspect in lane.paced(filter(sees, suspects)):
         if is_remote(suspect):
             continue
@@ -78,13 +80,15 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
         is_dismissed = verdict.health is HealthState.DISMISSED
         if not catalog.may_be_empty(suspect) and not is_dismissed:
             failed += verdict.tally.lost + verdict.tally.unhealthy
+        if verdict.slow:
+            slow.append(verdict)
         if verdict.problems or catalog.instances.service(suspect) is not None:
             counts[verdict.health] += 1
             if verdict.health is not HealthState.HEALTHY:
                 unwell.append((_rank(catalog, verdict), verdict))
     runs = [sorted(part) async for part in lane.slices(unwell)]
     ranked = [verdict async for _, verdict in lane.paced(merge(*runs))]
-    return Survey(ranked, counts, failed)
+    return Survey(ranked, counts, failed, sorted(slow, key=lambda one: one.name))
 
 
 async def down_of(

@@ -42,7 +42,7 @@ from registry.state.catalog.records import StoredService, is_forced_open
 from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import host_port
 from registry.support.names.remote_names import is_remote
-from registry.wire.states import HealthState, ProblemCode
+from registry.wire.states import HealthState, ProblemCode, Slowness
 
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
@@ -100,6 +100,8 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
     is_outdated: bool = False
     # So many of the listed instances are rolled back or retired.
     retired: int = 0
+    # Only of a service that is healthy or degraded. It is no problem.
+    slow: Slowness | None = None
 
     @property
     def state(self) -> ServiceState:
@@ -155,7 +157,9 @@ def verdict_of(
         for version, reason in versions.comparisons.worse(name)
     ]
     calls, failing = versions.traffic.failed(name), versions.traffic.failing
-    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing)
+    found = _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing)
+    slow = versions.slowdowns.of(name) if found.state is ServiceState.UP else None
+    return replace(found, slow=slow) if slow else found
 
 
 def is_plain(catalog: Catalog, service: StoredService) -> bool:

@@ -9,7 +9,7 @@ from registry.state.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.state.catalog.policies.policy import Route, Subset
 from registry.state.catalog.policies.subsets import subsets_of
 from registry.state.catalog.views import Catalog
-from registry.support.wording.phrases import age
+from registry.support.wording.phrases import age, error_text
 from registry.wire.advice import ADVICE
 from registry.wire.states import HealthState, ProblemCode
 
@@ -17,6 +17,7 @@ from registry.wire.states import HealthState, ProblemCode
 _RESTARTED = (
     "; the program ended without deregistering, and another registration took its place"
 )
+_HANG = ": they hang until their callers give up, or forever without a timeout"
 
 
 def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:
@@ -95,7 +96,7 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
         case ProblemCode.CALLS_FAIL:
             calls = verdict.calls
             if is_down:
-                how = ": they hang until their callers give up" * calls.mostly_hang
+                how = _HANG * calls.mostly_hang
                 is_here = reach_of(catalog, verdict.name).taken_by == verdict.name
                 if is_here and not verdict.failed_over_to:
                     text = "instances are listed, but nearly all reported calls fail"
@@ -108,6 +109,15 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             text = f"failed over to {verdict.failed_over_to}: {_trouble_here(verdict)}"
             risk = "; the link is not current, so the instances from there may be dead"
             return text + risk * verdict.is_outdated
+
+
+def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
+    """Name the commonest result of failing calls. Scripts know the text without it."""
+    is_own = reach_of(catalog, verdict.name).taken_by in ("", verdict.name)
+    error = (
+        is_own and problem.code is ProblemCode.CALLS_FAIL and verdict.calls.commonest
+    )
+    return f"most often: {error_text(error)}" if error else ""
 
 
 def _is_outage(problem: Problem, verdict: ServiceVerdict) -> bool:
@@ -137,7 +147,10 @@ def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
     if problem.code is ProblemCode.CALLS_FAIL and _is_outage(problem, verdict):
         is_here = verdict.tally.listed or verdict.tally.cut_off
         key = "all_calls_fail" if is_here else "calls_fail_there"
-    return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
+    advice = ADVICE[f"service_{key}"]
+    if problem.code is ProblemCode.CALLS_FAIL and verdict.calls.mostly_hang:
+        advice += f". {ADVICE['service_may_wait']}"
+    return advice.format(service=shlex.quote(verdict.name))
 
 
 def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:

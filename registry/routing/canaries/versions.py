@@ -16,6 +16,7 @@ from registry.routing.policies.takers import paced_taker, within
 from registry.routing.traffic.last_minute import CalledInstances, LastMinute
 from registry.routing.traffic.latencies import add_latencies, percentile_ms
 from registry.routing.traffic.meter import WINDOW_MS, Counted, TrafficMeter, summed
+from registry.routing.traffic.slowdowns import Slowdowns
 from registry.routing.traffic.splits import canary_of, split_of
 from registry.selection.destinations import Destination, taker
 from registry.selection.lookups import callee_in, destinations_in
@@ -68,6 +69,8 @@ class Versions:
         self.comparisons = Comparisons(
             context.catalog, context.clock, self.last_minute.of_versions
         )
+        self.slowdowns = Slowdowns(traffic)
+        context.listen(self.slowdowns)
         context.listen(self.comparisons)
         context.listen(self.last_minute)
 

@@ -47,6 +47,12 @@ def ago(at: object) -> str | None:
         return None
 
 
+def latency_text(ms: float) -> str:
+    """Write a latency with two digits, as in "15 ms" or "1.8 s"."""
+    ms = float(f"{ms:.2g}")
+    return f"{ms:g} ms" if ms < 1000 else f"{ms / 1000:g} s"
+
+
 def state_text(state: object) -> str:
     """Write a state such as ``breaker:half_open`` as words."""
     return _STATES.get(str(state)) or re.sub("[:_]", " ", str(state or ""))

@@ -56,6 +56,7 @@ SIBLINGS_S = 1.5
 _NO_CALLS = SimpleNamespace(
     traffic=SimpleNamespace(failed=lambda _: Calls(), failing=FailingCalls()),
     comparisons=SimpleNamespace(worse=lambda _: ()),
+    slowdowns=SimpleNamespace(of=lambda _: None),
 )
 
 

@@ -107,7 +107,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     not read your backups; `registry snapshot inspect` does. It also shows:
 
     \b
-    - services that are down, degraded or without a healthy instance
+    - services that are down, degraded, slow or without a healthy instance
     - unknown names that callers ask for
     - a host or zone that has most of the failures
     - Consul clients that keep making a mistake
@@ -163,7 +163,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
             report.excused,
             for_people=is_terminal(),
         )
-        say_causes(report.states.services if report.states else ())
+        say_causes(report.states.described if report.states else ())
         say(*_lines(state, findings, services, report))
     if not is_well:
         context.exit(FOUND)

@@ -34,12 +34,17 @@ from registry.commands.look.outages import (
     unknown_lines,
     unknown_text,
 )
-from registry.commands.look.states import ask_states, causes_first, descriptions
+from registry.commands.look.states import (
+    ask_states,
+    causes_first,
+    contact_lines,
+    descriptions,
+)
 from registry.wire.machines import Failures, FailureSummary
 from registry.wire.outages import DownService, OutageList, UnknownName
 from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
 
-T = TypeVar("T", DownService, UnknownName)
+T = TypeVar("T", DownService, UnknownName, ServiceHealth)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +91,8 @@ class OutageReport:
         if states := self.states:
             first = states.services[:MAX_LISTED]
             left_out = states.left_out + len(states.services) - len(first)
-            states = replace(states, services=first, left_out=left_out)
+            slow = states.slow[:MAX_LISTED]
+            states = replace(states, services=first, left_out=left_out, slow=slow)
         return {
             "outages": as_sent(self.outages, self.sent.get("outages")),
             "failure_summary": self.failures and self.failures.field("summary"),
@@ -112,6 +118,10 @@ class OutageReport:
             yield place
         if degraded:
             yield degraded
+        if self.states and (slow := causes_first(self.states.slow)):
+            count, advice = self.states.slow_count, _advice(slow[0].service_name)
+            lines = _described(slow, count, _slow_lines)
+            yield ServiceNote("slow", services_are(count, "slow"), advice, lines)
         if count := found.unknown_count:
             text = f"callers ask for {count} unknown name{'s' * (count != 1)}"
             advice = "correct the name in the callers, or `registry dismiss NAME`"
@@ -143,7 +153,7 @@ class OutageReport:
         return ServiceNote(health, services_are(count, health), advice, lines)
 
 
-def _advice(service: str, *, is_gone: bool) -> str:
+def _advice(service: str, *, is_gone: bool = False) -> str:
     name = shlex.quote(service)
     dismiss = f". If it is gone on purpose: `registry dismiss {name}`"
     return f"`registry why {name}` says what to do{dismiss * is_gone}"
@@ -192,6 +202,12 @@ def _of_states(found: Sequence[ServiceHealth], count: int) -> tuple[str, ...]:
     if others := [one.service_name for one in found if one.service_name not in named]:
         lines.append(f"also {some_of(others, count - len(named), MAX_NAMED)}")
     return tuple(lines)
+
+
+def _slow_lines(state: ServiceHealth) -> list[str]:
+    assert state.slow is not None
+    text = f"{state.service_name} is slow since {state.slow.since}: {state.slow.text}"
+    return [text, *(f"  {line}" for line in contact_lines(state))]
 
 
 def _described(

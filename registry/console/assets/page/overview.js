@@ -7,7 +7,7 @@ import { AllCalls } from "./lasthour.js";
 import { FailedOver, Links } from "./linked.js";
 import { FailureSummary, useFailures } from "./machines.js";
 import { outages } from "./outages.js";
-import { Causes, Problems, Together, UnknownNames } from "./problems.js";
+import { Causes, Problems, SlowServices, Together, UnknownNames } from "./problems.js";
 import { ClusterState, Replicas } from "./replicas.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
@@ -26,9 +26,10 @@ function headline(catalog, { services, counts: { down, degraded, healthy } }) {
   }
   if (!catalog.knowsStates) return ["calm", "Loading the services …", ""];
   if (down) return ["bad", are(down, "down"), degraded ? `${are(degraded, "degraded")}.` : ""];
-  if (degraded) return ["warn", are(degraded, "degraded"), ""];
+  if (degraded) return ["warn", are(degraded, "degraded"), states.slowCount ? `${are(states.slowCount, "slow")}.` : ""];
   if (outages.onlyAfter) return ["warn", "It is unknown whether a service is down", `Outages are recorded ${outages.onlyAfter}.`];
   if (catalog.chosen.length && states.leftOut) return ["warn", "The current state of the services is unknown", "Too many other services have problems to list them all."];
+  if (states.slowCount) return ["warn", are(states.slowCount, "slow"), ""];
   if (catalog.isChecking || (catalog.chosen.length && !catalog.picture.isKnown)) return ["calm", "Checking whether a service is down …", ""];
   const shown = catalog.isWhole ? "" : catalog.chosen.length ? " shown on this page" : " that your token may see";
   if (!services) return ["calm", `No service${shown} is registered`, ""];
@@ -83,6 +84,7 @@ export function Overview() {
       <${ServicesState} catalog=${catalog} totals=${totals} />
     </div>
     <${Problems} health="degraded" count=${totals.counts.degraded} isCurrent=${isCurrent} />
+    ${isCurrent && html`<${SlowServices} />`}
     <${UnknownNames} names=${catalog.unknownNames()} />
     <${isEmpty ? Welcome : AllCalls} />
     <${Links} />

@@ -1,4 +1,4 @@
-// The overview's cards of the services that are down or degraded, and of the unknown names that callers ask for.
+// The overview's cards of the services that are down, degraded or slow, and of the unknown names that callers ask for.
 // `state` is one service of GET /states.
 
 import { DismissButton } from "./actions.js";
@@ -7,7 +7,7 @@ import { html, useState } from "./dom.js";
 import { outages } from "./outages.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
-import { capitalized, causeText, clock, Mark, plural, Since, some, withLocalTimes } from "./words.js";
+import { capitalized, causeText, clock, latency, Mark, plural, Since, some, withLocalTimes } from "./words.js";
 
 const MAX_DESCRIBED = 5; // services on a card
 const MAX_LINKS = 50; // further services on a card, and in a line
@@ -36,9 +36,9 @@ const pastCause = (cause) =>
   IN_THE_PAST.reduce((text, [pattern, words]) => text.replace(new RegExp(`^${pattern}`), words), causeText(cause));
 
 // "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
-export function problemText({ text, address, cause }, place = 0, all = []) {
+export function problemText({ text, detail, address, cause }, place = 0, all = []) {
   const former = address && all[place - 1]?.address === address && all[place - 1];
-  const last = [former ? "the same instance" : address, former.cause !== cause && pastCause(cause)].filter(Boolean);
+  const last = [former ? "the same instance" : address, former.cause !== cause && pastCause(cause), detail].filter(Boolean);
   return `${capitalized(text)}${last.length ? ` (${last.join(", ")})` : ""}.`;
 }
 
@@ -67,6 +67,10 @@ export function factsOf({ health, since, summary, problems, failed_over_to: ther
 export const lastChangeText = ({ address, cause }) =>
   `Last change: ${[address, pastCause(cause)].filter(Boolean).join(", ")}.`;
 
+// Empty unless the service is slow.
+export const slowText = ({ slow }) =>
+  slow ? `It is slow: p95 ${latency(slow.p95_ms)}, usually ${latency(slow.usual_p95_ms)}.` : "";
+
 // What changed at a likely cause. A service's name keeps its spelling at the start of the sentence.
 const changeText = ({ change, service_name: name }) =>
   change && withLocalTimes(` ${change.startsWith(`${name} `) ? change : capitalized(change)}.`);
@@ -78,7 +82,7 @@ export const likelyCauseText = ({ likely_cause: cause }) =>
 // The cause has no name if the token may not see it.
 export function LikelyCause({ state }) {
   if (!state.likely_cause) return null;
-  const name = state.likely_cause.service_name;
+  const name = state.likely_cause.service_name !== state.service_name && state.likely_cause.service_name;
   return html`<p class="likely-cause">${likelyCauseText(state)} ${name && html`<a href=${link(["services", name])}>Open ${name}</a>`}</p>`;
 }
 
@@ -178,6 +182,26 @@ export function Problems({ health, count, isCurrent }) {
             ${isCurrent && html`<a href=${link(["services"], { level })}>Show the list</a>`}
           </p>`
       }
+    </section>`;
+}
+
+// Slowness is no state, so these services may be on the card of the degraded ones, too.
+export function SlowServices() {
+  if (!states.slow.size) return null;
+  const all = [...states.slow.values()];
+  const named = all.slice(MAX_DESCRIBED, MAX_DESCRIBED + MAX_LINKS).map((one) => one.service_name);
+  const item = (state) => html`
+    <li key=${state.service_name}>
+      <div><b>${serviceLink(state.service_name)}</b> <${Mark} level="warn">for <${Since} time=${state.slow.since} /><//></div>
+      <p>${slowText(state)}</p>
+      <${LikelyCause} state=${state} />
+      <${Contact} state=${state} />
+    </li>`;
+  return html`
+    <section class="card state" data-level="warn" aria-label="Services that are slow" id="slow">
+      <h2>Slow</h2>
+      <ul class="outages">${all.slice(0, MAX_DESCRIBED).map(item)}</ul>
+      ${named.length > 0 && html`<p class="others">Also: ${serviceLinks(named)}${andMore(states.slowCount - MAX_DESCRIBED - named.length)}.</p>`}
     </section>`;
 }
 

@@ -8,7 +8,7 @@ import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { outages } from "./outages.js";
-import { CalledBy, Contact, factsOf, LikelyCause, lastChangeText, problemText, victimsText } from "./problems.js";
+import { CalledBy, Contact, factsOf, LikelyCause, lastChangeText, problemText, slowText, victimsText } from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
 import { reason } from "./verdicts.js";
 import { Advice, capitalized, causeText, clock, Mark, plural, Since } from "./words.js";
@@ -49,10 +49,15 @@ function Problems({ state }) {
     ${state.can_dismiss && html`<${DismissButton} name=${state.service_name} state=${state} />`}
     <${LikelyCause} state=${state} />
     ${sentences.slice(0, -1).map((text) => html`<p>${text}</p>`)}
-    <p>${sentences.at(-1)} <${CalledBy} of=${state} /> ${victimsText(state.service_name)}</p>
+    <p>${sentences.at(-1)} ${slowText(state)} <${CalledBy} of=${state} /> ${victimsText(state.service_name)}</p>
     <${Contact} state=${state} />
     ${advice.length > 1 || state.likely_cause ? html`<details class="raw"><summary>Advice</summary>${advice}</details>` : advice}`;
 }
+
+const Slow = ({ state }) => html`
+  <${LikelyCause} state=${state} />
+  <p>${slowText(state)} <span class="dim">For <${Since} time=${state.slow.since} /></span></p>
+  <${Contact} state=${state} />`;
 
 function Quiet({ state: { health, last_change: last } }) {
   const text = health === "dismissed" ? "An operator has accepted the outage" : "This is no outage";
@@ -65,13 +70,13 @@ const Unknown = ({ trouble, last, heardAt }) => html`
   <p>${capitalized(trouble)}.</p>
   ${isTroubled(last?.health) && html`<p>At ${clock(heardAt)} the service was ${last.health}. ${last.problems.map(problemText).join(" ")}</p>`}`;
 
-// told: the result of useServiceState(). A healthy service has no card.
+// told: the result of useServiceState(). A healthy service has no card, unless it is slow.
 export function StateCard({ told }) {
   const { state, trouble } = told;
-  if (state ? ["healthy", "unknown"].includes(state.health) : !trouble) return null;
-  const View = isTroubled(state?.health) ? Problems : Quiet;
+  if (state ? ["healthy", "unknown"].includes(state.health) && !state.slow : !trouble) return null;
+  const View = isTroubled(state?.health) ? Problems : state?.slow ? Slow : Quiet;
   return html`
-    <section class="card service-notice" data-level=${levelOf(state?.health)} aria-label="State" id="state">
+    <section class="card service-notice" data-level=${state?.slow ? "warn" : levelOf(state?.health)} aria-label="State" id="state">
       ${state ? html`<${View} state=${state} />` : html`<${Unknown} ...${told} />`}
     </section>`;
 }

@@ -35,10 +35,16 @@ function causesFirst(byName) {
   return [...byName.keys()].flatMap(withCauses);
 }
 
+// A cause may also be a version of the service itself, or only make it slow.
+const isVictim = ({ service_name: name, likely_cause: cause, slow, problems }) =>
+  cause?.service_name && cause.service_name !== name && (!slow || problems.some((one) => one.code === "calls_fail"));
+
 class States {
   unwell = new Map(); // name -> state, the worst first, behind its cause; it stays if a request fails
   victims = new Map(); // name of a likely cause -> the states of the services that fail because of it
   order = []; // the names in `unwell` and their causes, which may look healthy
+  slow = new Map(); // name -> state of the services that are slow, healthy or not; the causes first
+  slowCount = 0; // with those beyond the limit of an answer
   counts = null; // of all services that the token may see; null until the first answer
   leftOut = 0; // services with a problem beyond the limit of an answer
   together = null;
@@ -68,12 +74,15 @@ class States {
   }
 
   take({ body, at, askedAt }, names) {
-    const { services, counts } = body;
-    const shown = services.filter((one) => !names.length || names.includes(one.service_name));
-    const byName = new Map(shown.map((one) => [one.service_name, one]));
+    const { services, counts, slow = [], slow_count: slowCount = 0 } = body;
+    const shown = (all) => all.filter((one) => !names.length || names.includes(one.service_name));
+    const byName = new Map(shown(services).map((one) => [one.service_name, one]));
+    const slowest = shown(slow).sort((a, b) => Boolean(a.likely_cause) - Boolean(b.likely_cause));
+    this.slow = new Map(slowest.map((one) => [one.service_name, one]));
+    this.slowCount = names.length ? this.slow.size : slowCount;
     this.order = causesFirst(byName);
     this.unwell = new Map(this.order.filter((name) => byName.has(name)).map((name) => [name, byName.get(name)]));
-    const victims = [...this.unwell.values()].filter((one) => one.likely_cause?.service_name);
+    const victims = [...this.unwell.values()].filter(isVictim);
     this.victims = Map.groupBy(victims, (one) => one.likely_cause.service_name);
     this.counts = counts;
     this.leftOut = body.left_out && Math.max(0, counts.down + counts.degraded - services.length);

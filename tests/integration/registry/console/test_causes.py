@@ -8,6 +8,7 @@ from bench.launchers.browser import Page, browsing
 from tests.support.api.noted_callers import note_callers, note_traffic
 from tests.support.api.noted_rounds import Called, note_round
 from tests.support.api.outages import bed
+from tests.support.paced_calls import slowing_rounds
 
 pytestmark = pytest.mark.browser
 
@@ -110,3 +111,19 @@ async def test_a_cycle_loses_no_service_and_a_hidden_cause_gets_no_link():
         assert sorted((await page.tell(DOWN)).split()) == ["cart", "shop", "web"]
         assert not await page.has(".likely-cause", "web probably fails", "Open")
         assert not await page.has("#causes", "web")
+
+
+async def test_the_overview_and_the_services_page_say_what_is_slow():
+    async with bed() as at, browsing() as page:
+        await at.start("shop"), await at.start("stock")
+        await note_callers(at.api, [("shop", "stock")])
+        now_ms = at.api.context.clock.wall_ms()
+        for one in slowing_rounds(now_ms, ["web>shop", "shop>stock"]):
+            await at.api.cases.propose(one)
+        await page.open(at.api.url)
+
+        await page.until_has("#summary", "2 services are slow")
+        await page.until_has("#slow li:first-child", "stock", "s, usually 15")
+        await page.click("#slow b a", "shop")
+        await page.until_has("#state", "slow because stock is slow", "It is slow: p95")
+        assert page.complaints == []

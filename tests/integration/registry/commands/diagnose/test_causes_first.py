@@ -6,10 +6,12 @@ from unittest import mock
 
 import pytest
 
+from registry.state.catalog.commands import CallCounts, NoteTraffic
 from tests.support.api.crowds import read, run, serving
 from tests.support.api.key_store import gate_with
 from tests.support.api.noted_callers import note_callers, note_traffic
 from tests.support.api.tokens import by
+from tests.support.paced_calls import slowing_rounds
 
 pytestmark = pytest.mark.slow
 
@@ -54,3 +56,48 @@ async def test_no_response_names_a_cause_that_the_client_may_not_see():
 
             assert "because a service that your token may not discover" in found
             assert "stock" not in found
+
+
+async def in_terminal(api, command):
+    with mock.patch("click.testing._NamedTextIOWrapper.isatty", return_value=True):
+        return " ".join((await run(api, *command.split())).stdout.split())
+
+
+async def test_commands_say_that_a_chain_is_slow_and_a_pipe_keeps_its_lines():
+    async with serving() as api:
+        await api.add("shop"), await api.add("stock")
+        await note_callers(api, [("shop", "stock")])
+        before = await run(api, "why", "shop")
+        assert "last minute: no completed call" in await in_terminal(api, "why shop")
+        now_ms = api.context.clock.wall_ms()
+        for one in slowing_rounds(now_ms, ["web>shop", "shop>stock"]):
+            await api.cases.propose(one)
+
+        for command in ("why shop", "doctor", "services"):
+            shown = await in_terminal(api, command)
+            assert shown.startswith("shop is probably slow because stock is slow")
+            assert "p95 1.8 s, usually 15 ms" in shown
+        why, doctor = await run(api, "why", "shop"), await run(api, "doctor")
+        shown = await in_terminal(api, "why shop")
+
+    assert "last minute: 2 calls/s, 0% errors, p95 1.8 s; a call is overdue" in shown
+    assert why.stdout == before.stdout
+    assert "shop is healthy, but slow" in why.stderr
+    assert doctor.exit_code == 0
+    assert "- 2 services are slow" in doctor.stdout
+
+
+@pytest.mark.parametrize("command", ["why shop", "doctor"])
+async def test_only_a_terminal_names_the_commonest_result(command):
+    async with serving() as api:
+        await api.add("shop")
+        counts = CallCounts(("shop", "itself", "web"), 10_000, 10, 5)
+        counts.results = {"500": 4, "refused": 1}
+        at_ms = api.context.clock.wall_ms()
+        await api.cases.propose(NoteTraffic(items=(counts,), at_ms=at_ms))
+
+        shown = await in_terminal(api, command)
+        piped = await run(api, *command.split())
+
+    assert "50 % of the reported calls fail (most often: status 500)" in shown
+    assert "50 % of the reported calls fail\n" in piped.output

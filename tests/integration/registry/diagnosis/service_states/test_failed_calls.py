@@ -147,6 +147,7 @@ async def test_the_answers_say_that_calls_hang(monkeypatch):
         for text in (str(await at.get("/why?q=shop")), await doctor(at)):
             words = " ".join(text.split())
             assert "they hang until their callers give up" in words, text
+        assert "`may_wait_ms`" in (await at.state("shop"))["problems"][0]["advice"]
 
 
 @pytest.mark.parametrize(

@@ -197,3 +197,43 @@ async def test_the_metrics_name_the_cause_of_each_victim():
         f'registry_service_likely_cause{{service_name="{name}",cause="stock"}}'
         for name in ("shop", "web")
     ]
+
+
+def with_bad_requests(*, of_others=0, of_v1=0, is_new=True):
+    """Stock fails half of shop's requests, which has two versions."""
+    shop = Shop(*CHAIN, "cart>stock")
+    shop.up("shop", "b", version="2")
+    shop.wait(0 if is_new else 1_000)
+    for _ in range(4):
+        shop.rounds(1, dict.fromkeys(CHAIN, 50) | {"cart>stock": of_others})
+        shop.call_versions({"1": of_v1, "2": 500 - of_v1})
+    return shop
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+async def test_a_version_is_named_if_only_its_requests_fail(is_new):
+    shop = with_bad_requests(is_new=is_new)
+
+    near, far = cause_of(shop, "shop"), cause_of(shop, "web")
+
+    assert near.text.startswith(
+        "shop probably fails because version 2 of shop sends failing requests to stock"
+    )
+    assert near.text.endswith("; stock works for its other callers")
+    assert (near.service_name, near.version, near.chain) == ("shop", "2", [])
+    assert (far.service_name, far.version, far.chain) == ("shop", "2", ["shop"])
+    hidden = cause_of(shop, "web", lambda name: name != "shop")
+    assert "shop" not in repr(hidden)
+    assert "version 2" not in hidden.text
+    assert (hidden.version, hidden.change) == ("", "")
+    assert [name for name in await shop.scrape() if "likely_cause" in name] == [
+        'registry_service_likely_cause{service_name="web",cause="shop"}'
+    ]
+
+
+@pytest.mark.parametrize("fault", [{"of_others": 40}, {"of_v1": 250}])
+def test_a_new_version_is_not_blamed_if_others_fail_too(fault):
+    cause = cause_of(with_bad_requests(**fault), "shop")
+
+    assert (cause.service_name, cause.version) == ("stock", "")
+    assert ("works for its other callers" in cause.text) == ("of_v1" in fault)
