@@ -33,6 +33,11 @@ def without_ids(path: str) -> str:
     return _IDS.sub("/0", path)
 
 
+def overdue_after_s(longest_s: float) -> float:
+    """Return when a call is overdue, if the usual calls take up to this time."""
+    return MIN_OVERDUE_S + TIMES_SLOWEST * longest_s
+
+
 class HungCalls:
     """The calls of one caller to one service."""
 
@@ -55,7 +60,7 @@ class HungCalls:
         This caller sees sooner than the registry that successes have become slow.
         """
         slowest_s = max(self._successes, default=(0.0,))[0]
-        return waited_s >= max(limit_s, TIMES_SLOWEST * slowest_s)
+        return waited_s >= max(limit_s, overdue_after_s(slowest_s))
 
     def has_hung(
         self,

@@ -191,8 +191,10 @@ async def test_an_incident_does_not_become_usual(world):
     await eight_workers(world)
     world.respond = takes(3_000)
     await asyncio.sleep(2_900)
-    assert (world.health(), traffic.overdue_ms("shop")) == ("down", 10_000)
+    assert world.health() == "down"
+    assert 10_000 < traffic.overdue_ms("shop") < 11_000
 
     world.respond = lambda _: None
     await asyncio.sleep(300)
-    assert (world.health(), traffic.overdue_ms("shop")) == ("healthy", 10_000)
+    assert world.health() == "healthy"
+    assert 10_000 < traffic.overdue_ms("shop") < 11_000

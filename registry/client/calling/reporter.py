@@ -35,7 +35,7 @@ from registry.client.picking.outcomes import (
     WAITING,
 )
 from registry.client.picking.picks import key_of
-from registry.selection.hung_calls import MIN_OVERDUE_S, TIMES_SLOWEST
+from registry.selection.hung_calls import WAITING_EACH_S
 from registry.selection.results import FIRST_ERROR_STATUS, Meaning, key_hash_of
 from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import NO_INSTANCE
@@ -269,7 +269,7 @@ class Tally:
         usual_s = FAILURE_S if len(self._entries) > MAX_INSTANCES else SUCCESS_S
         if first is not None:
             entry.add_first(first)
-        if TIMES_SLOWEST * took_s > MIN_OVERDUE_S:
+        if took_s >= WAITING_EACH_S:
             took_ms = int(1_000 * min(took_s, MAX_LATENCY_S))
             entry.longest_ms = max(entry.longest_ms, took_ms)
         if is_neutral:

@@ -49,7 +49,7 @@ from registry.routing.traffic.counter import CallCounter
 from registry.routing.traffic.first_tries import Tries
 from registry.routing.traffic.meter import TrafficMeter
 from registry.selection.bad_keys import BadKeys, ServiceKeys
-from registry.selection.hung_calls import ALONE_S, LONG_POLL_S, TIMES_SLOWEST
+from registry.selection.hung_calls import ALONE_S, LONG_POLL_S, overdue_after_s
 from registry.selection.outliers import compares
 from registry.selection.pools import address_of
 from registry.selection.results import (
@@ -299,7 +299,7 @@ class Reports(Listener):
                 report = replace(report, longest_ms=0)
         if may_wait_ms := self._catalog.policies.in_force(service).may_wait_ms:
             waited_ms = max((report.latency_ms, *report.sample_ms))
-            is_allowed = waited_ms < TIMES_SLOWEST * may_wait_ms
+            is_allowed = waited_ms < 1_000 * overdue_after_s(may_wait_ms / 1_000)
             if report.outcome == CallOutcome.TIMEOUT and is_allowed:
                 return replace(report, outcome=CallOutcome.CANCELLED.value)
             allowed = report.timeout * is_allowed

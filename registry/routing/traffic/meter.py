@@ -30,7 +30,7 @@ from registry.routing.traffic.latencies import (
 )
 from registry.routing.traffic.onsets import Onsets
 from registry.routing.traffic.usual import HISTORY_BYTES, UsualCalls
-from registry.selection.hung_calls import MIN_OVERDUE_S, TIMES_SLOWEST, WAITING_EACH_S
+from registry.selection.hung_calls import WAITING_EACH_S, overdue_after_s
 from registry.state.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.state.catalog.limits import MAX_DEPENDENCIES
 from registry.state.catalog.machine import Listener
@@ -343,8 +343,7 @@ class TrafficMeter(Listener):
         may_wait_ms = catalog.policies.in_force(service).may_wait_ms
         if not catalog.rules.overdue_calls or (longest_ms is None and not may_wait_ms):
             return 0
-        limit_ms = TIMES_SLOWEST * max(longest_ms or 0, may_wait_ms)
-        return int(max(1_000 * MIN_OVERDUE_S, limit_ms))
+        return int(1_000 * overdue_after_s(max(longest_ms or 0, may_wait_ms) / 1_000))
 
     def callers_of(self, service: str) -> list[DependencyKey]:
         """Return the dependencies on a service that have reported calls lately."""
