@@ -129,9 +129,8 @@ class World:
 
     def ejected(self):
         shown = self.replicas.catalog.shown
-        return [
-            p.host for p in self.processes if shown((SERVICE, p.host, 80)).is_cut_off
-        ]
+        found = ((p.host, shown((SERVICE, p.host, 80))) for p in self.processes)
+        return [host for host, instance in found if instance and instance.is_cut_off]
 
     def health(self):
         return self.replicas.verdict().health.value
@@ -145,9 +144,11 @@ class World:
         return inf
 
     async def states(self, seconds):
-        """Return each health that the service has had, and "ejected" if any was."""
+        """Return each health that the service has had, with "ejected" and "slow"."""
         found = set()
         for _ in range(seconds // 2):
             await asyncio.sleep(2)
-            found |= {self.health(), *["ejected"] * bool(self.ejected())}
+            verdict = self.replicas.verdict()
+            more = {"ejected": self.ejected(), "slow": verdict.slow}
+            found |= {verdict.health.value, *filter(more.get, more)}
         return found

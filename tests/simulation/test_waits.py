@@ -4,11 +4,12 @@ import asyncio
 import time
 from collections import defaultdict
 from functools import partial, wraps
+from itertools import count
 from math import cos, pi
 
 import pytest
 
-from tests.programs.waits import NEVER_S, run
+from tests.programs.waits import NEVER_S, Call, run
 from tests.support.seeds import policy_seed
 
 WITHIN_S = 180
@@ -198,3 +199,66 @@ async def test_an_incident_does_not_become_usual(world):
     await asyncio.sleep(300)
     assert world.health() == "healthy"
     assert 10_000 < traffic.overdue_ms("shop") < 11_000
+
+
+@simulated
+async def test_a_tight_timeout_does_not_hide_that_all_calls_hang(world):
+    await world.start(3)
+    world.respond = takes(1.5)
+    world.arrivals([world.caller(2)], lambda: 2)
+    await asyncio.sleep(40)
+    world.respond = takes(NEVER_S)
+
+    assert "down" in await world.states(WITHIN_S)
+
+
+@pytest.mark.parametrize(
+    "hours", [2, pytest.param(24, marks=pytest.mark.before_release)]
+)
+@simulated
+async def test_a_harmless_day_pages_nobody_and_is_never_slow(world, hours):
+    """The shorter run has the same day and night, but fewer deployments."""
+    random, day_s = world.random, 3_600 * hours
+    median_s, poll_s = 0.005 * 40 ** random.random(), random.choice((25, 55, 280))
+
+    def per_s():
+        """The night is silent for about a third of the time."""
+        return 0.005 + 3 * max(
+            0, 0.5 + cos(2 * pi * (time.monotonic() - zero_s) / day_s)
+        )
+
+    def respond(call):
+        own = (p.started_s for p in world.processes if p.host == call.host)
+        call.takes_s = median_s * random.lognormvariate(0, 1)
+        if call.kind == "poll":
+            call.takes_s = min(poll_s, random.expovariate(per_s() / 100))
+        elif call.kind == "report":
+            call.takes_s = random.uniform(15, 100)
+        elif random.random() < 0.02:
+            call.takes_s = min(120, call.takes_s * 10 * random.paretovariate(1))
+        elif time.monotonic() < next(own, 0) + 30:
+            call.takes_s *= 20
+
+    async def deploy():
+        for version in count(2):
+            await asyncio.sleep(random.uniform(600, 7_200))
+            for old in list(world.processes):
+                await world.add(f"v{version}")
+                await asyncio.sleep(10)
+                await world.replicas.deregister(old)
+                world.processes.remove(old)
+
+    async def reports(caller):
+        while True:
+            await asyncio.sleep(random.expovariate(1 / 1_800))
+            for _ in range(random.randint(1, 8)):
+                world.spawn(caller.call(Call("report"), ""))
+
+    await world.start(random.randint(1, 5))
+    zero_s, world.respond = time.monotonic(), respond
+    world.arrivals([world.caller(wait_s) for wait_s in (NEVER_S, 30, 10)], per_s)
+    world.workers(world.caller(), random.choice((0, 3, 10)), 1, "poll")
+    world.spawn(deploy())
+    world.spawn(reports(world.caller()))
+
+    assert not {"down", "slow"} & await world.states(day_s)

@@ -110,6 +110,31 @@ def test_calls_without_a_response_are_told_apart(fields, given_up, hung, timeout
     assert traffic(World(), report, part=slice(5, 8)) == [(given_up, hung, timeouts)]
 
 
+@pytest.mark.parametrize(
+    ("fields", "results"),
+    [
+        ({"outcome": "success", "status": 503}, {"503": 1}),
+        ({"outcome": "connect_error"}, {"refused": 1}),
+        ({"error": 3, "unanswered": 1, "error_status": 502}, {"502": 2, "reset": 1}),
+        ({"error": 2, "unanswered": 2, "error_status": 404}, {"404": 2}),
+        ({"error": 2, "timeout": 1}, {"5xx": 2, "timeout": 1}),
+        ({"error": 5, "instance": "(none)"}, {"no_instance": 5}),
+        ({"ok": 1}, None),
+    ],
+)
+def test_errors_are_counted_by_their_result(fields, results):
+    report = Report(**{"service": "web", "instance": "id-80"} | fields)
+    assert traffic(World(), report, part=slice(11, 12)) == [(results,)]
+
+
+@pytest.mark.parametrize(("schema", "count"), [(14, 0), (15, 2)])
+def test_calls_that_wait_count_only_from_schema_15(schema, count):
+    world = World()
+    world.machine.agreed(schema)
+    report = Report(service="web", instance="id-80", overdue=2, waiting=2)
+    assert traffic(world, report, part=slice(8, 10)) == [(count, count)]
+
+
 @pytest.mark.parametrize(("schema", "calls", "errors"), [(13, 1, 1), (14, 7, 5)])
 async def test_given_up_calls_count_only_from_schema_14(schema, calls, errors):
     world = World()

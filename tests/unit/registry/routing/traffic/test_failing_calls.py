@@ -21,6 +21,8 @@ class Caller(NamedTuple):
     is_5xx: bool = True
     # If not empty, its bad calls are "hung", "given_up" or "timeouts".
     kind: str = ""
+    # If not empty, the caller has no name of its own.
+    token: str = ""
 
 
 class Traffic(World):
@@ -60,8 +62,10 @@ class Traffic(World):
         }
         self.log += [(self._second, caller.kind)] * errors
         self.log += [(self._second, "ok")] * (calls > errors)
+        name = "" if caller.token else f"caller-{number}"
+        client = name, caller.token, f"10.0.0.{number}"
         self._random.choice(self.replicas).traffic.add(
-            "web", (f"caller-{number}", "", ""), calls=calls, **kinds[caller.kind]
+            "web", client, calls=calls, **kinds[caller.kind]
         )
 
 
@@ -75,6 +79,8 @@ OUTAGES = {
     "nearly all calls": [Caller(60, 0.95)],
     "time-outs of two callers": [Caller(600, is_5xx=False), Caller(6, is_5xx=False)],
     "many quiet callers": [Caller(1, 0.97, is_5xx=False)] * 100,
+    "many callers of one token": [Caller(60, token="shared")] * 30,
+    "quiet callers of one token": [Caller(6, 0.97, token="shared")] * 3,
     "a busy and a rare caller": [Caller(600), Caller(0.2)],
     "a sole caller's calls hang": [Caller(20, kind="hung")],
     "a sole caller waits for its timeout": [Caller(20, kind="timeouts")],
@@ -86,6 +92,8 @@ NO_OUTAGES = {
     "resets of a sole caller": [Caller(600, is_5xx=False)],
     "half of the calls": [Caller(600, 0.5)] * 3,
     "a busy broken caller": [Caller(6_000), Caller(1, 0)],
+    "one of a token's callers": [Caller(6_000, token="t"), Caller(20, 0, token="t")],
+    "its other caller": [Caller(1, 0, token="t"), Caller(600, token="t")],
     "the working caller is often silent": [Caller(600), Caller(0.4, 0)],
     "two broken callers": [Caller(600), Caller(600), Caller(6, 0)],
     "quiet broken callers": [Caller(6_000, 0), *[Caller(6)] * 20],
