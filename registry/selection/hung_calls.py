@@ -1,4 +1,7 @@
-"""Whether a call that was given up has hung. Pure.
+"""Whether a call has waited too long. Pure.
+
+A call that still waits is *overdue* after ``overdue_after_s``. The other rules are for
+calls that end sooner, and for services whose usual wait is unknown.
 
 Callers also give up out of impatience, or because the whole service is overloaded.
 Ejecting instances would make both worse. So a call has *hung* only if it waited far
@@ -79,10 +82,10 @@ class HungCalls:
             self._given_up_s = now_s
         self._given_up += 1
         successes = tuple(self._successes)
-        others_s = [took_s for took_s, at, _ in successes if at != instance]
-        if waited_s < (GIVEN_UP_MS / 1_000 if others_s else ALONE_S):
+        has_others = any(at != instance for _, at, _ in successes)
+        if waited_s < (GIVEN_UP_MS / 1_000 if has_others else ALONE_S):
             return False
-        usual_s = sorted(others_s or [took_s for took_s, *_ in successes] or [0.0])
+        usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
             # An early hang-up or a long poll is likely, unless its path is known.
             if without_ids(path) not in (without_ids(one) for *_, one in successes):

@@ -255,16 +255,23 @@ class Calls:
         self._reporter.start()
         self._trials.start()
         if self._timer is None:
-            self._find_late()
+            self._find_late(time.monotonic())
 
-    def _find_late(self) -> None:
+    def _find_late(self, now_s: float) -> None:
         """Handle the calls that still wait, and schedule the next check.
 
         When a machine drops packets, its calls do not fail for a long time. So a late
         call also makes the client read the list again.
+
+        ``now_s`` is when this check was due. If the process has stood still since then,
+        the responses may only be unread.
         """
-        loop, now_s = asyncio.get_running_loop(), time.monotonic()
-        self._timer = loop.call_later(LOOK_EACH_S, self._find_late, context=Context())
+        self._timer = asyncio.get_running_loop().call_later(
+            LOOK_EACH_S,
+            self._find_late,
+            time.monotonic() + LOOK_EACH_S,
+            context=Context(),
+        )
         if is_due := now_s >= self._report_s:
             self._report_s = now_s + WAITING_EACH_S - now_s % WAITING_EACH_S
         for call in self._running.copy():
@@ -274,10 +281,10 @@ class Calls:
                     call.view.on_failure(call.service)
                 if call.on_late is not None:
                     call.on_late()
-            if waited_s >= WAITING_EACH_S:
-                self._report_waiting(call, waited_s, is_due=is_due)
+            if is_due and waited_s >= WAITING_EACH_S:
+                self._report_waiting(call, waited_s)
 
-    def _report_waiting(self, call: Call, waited_s: float, *, is_due: bool) -> None:
+    def _report_waiting(self, call: Call, waited_s: float) -> None:
         """Report a call that may never end.
 
         The statistics that compare versions count it as given up after ``HANGS_S``. If
@@ -292,9 +299,9 @@ class Calls:
             call.is_overdue = True
             self.abandoned[HUNG] += 1
             count(OVERDUE)
-        if is_due and not limit_s:
+        if not limit_s:
             count(UNJUDGED)
-        elif is_due and call.is_overdue and waited_s >= limit_s:
+        elif call.is_overdue and waited_s >= limit_s:
             count(WAITING)
         is_compared = call.is_first and call.view.has_several_versions
         if is_compared and waited_s >= HANGS_S and not call.was_compared:

@@ -167,7 +167,7 @@ class Avoidance:
         """Note the start of a call."""
         now_s = call.began_s
         if call.is_trial:
-            self._trials[key] = call
+            self._trials[key], self.changes_s = call, 0.0
         if (record := self._records.get(key)) is None:
             if not self._judges(call.instance):
                 return

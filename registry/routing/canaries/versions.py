@@ -108,7 +108,7 @@ class Versions:
             async for name in lane.paced(self._catalog.policies.names())
             if (canary := self._canary(name)) and canary.phase is ReleasePhase.RUNNING
         }
-        every = dict.fromkeys(chain(running, meter.with_errors(), meter.names()))
+        every = dict.fromkeys(chain(running, meter.with_errors(), meter.called()))
         names = [name async for name in lane.paced(every) if sees(name)]
         shown = [
             TrafficSummary(name, traffic, running.get(name))

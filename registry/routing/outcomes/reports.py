@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from msgspec import UNSET
 
 from registry.limits.budgets.cache import Cache
-from registry.model import Breaker, BreakerState, Instance, ServiceName
+from registry.model import Breaker, BreakerState, Instance, ServiceName, Status
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
@@ -292,10 +292,11 @@ class Reports(Listener):
         service = self.service_of(report) or report.service
         if report.overdue or report.waiting or report.longest_ms:
             is_down, has_hung = self._is_down(service), report.hung or report.timeout
-            is_ejected = instance is None or instance.is_cut_off
             if not self._catalog.rules.overdue_calls:
                 report = replace(report, overdue=0, waiting=0, longest_ms=0)
-            elif is_ejected or (is_down and (has_hung or report.given_up)):
+            elif not _is_listed(instance) or (
+                is_down and (has_hung or report.given_up)
+            ):
                 report = replace(report, longest_ms=0)
         if may_wait_ms := self._catalog.policies.in_force(service).may_wait_ms:
             waited_ms = max((report.latency_ms, *report.sample_ms))
@@ -484,8 +485,10 @@ class Reports(Listener):
             sample_ms = report.sample_ms
             if share < 1:
                 first = None  # The counts were scaled down; first tries are left out.
-        # Calls that wait at an ejected instance keep an outage going, but begin none.
-        is_in_use = named and (not named.is_cut_off or self._is_down(service))
+        # Calls that wait at an unlisted instance keep an outage going, but begin none.
+        is_in_use = (
+            report.waiting and named and (_is_listed(named) or self._is_down(service))
+        )
         add(
             service,
             calls=total + given_up + round(report.ignored * share),
@@ -675,6 +678,12 @@ def _count(report: Report, ended: Counter[str]) -> None:
     ):
         if count:
             ended[outcome.value] += count
+
+
+def _is_listed(instance: Instance | None) -> bool:
+    return bool(
+        instance and instance.status is Status.HEALTHY and not instance.is_cut_off
+    )
 
 
 def _is_on_trial(breaker: Breaker | None) -> bool:

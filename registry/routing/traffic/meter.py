@@ -306,9 +306,13 @@ class TrafficMeter(Listener):
             self._kept_counts -= len(rounds)
             rounds.clear()
 
+    def called(self) -> list[str]:
+        """Return the services that may have been called lately; a copy."""
+        return list(self._heard)
+
     def has_errors(self, service: str) -> bool:
-        """True if a call of this service may have failed lately."""
-        return service in self._errors
+        """True if a call of this service may have failed lately, or is overdue."""
+        return service in self._errors or service in self.failing.waits
 
     def _add_errors(self, service: str, errors: int) -> None:
         if total := self._errors.pop(service, 0) + errors:

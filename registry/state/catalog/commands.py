@@ -755,8 +755,9 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
-    # The other fields are empty before schema 15. ``overdue`` calls have not ended, so
-    # they are not among ``calls``. ``waiting`` counts them again every few seconds.
+    # Version 0.6.0 ignores the other fields. The next three are 0 before schema 15.
+    # ``overdue`` calls have not ended, so they are not among ``calls``. ``waiting``
+    # counts them again every few seconds.
     overdue: int = 0
     waiting: int = 0
     # The longest wait of a call that has ended, if it took several seconds.

@@ -237,6 +237,7 @@ async def test_hanging_body_counts_although_its_caller_still_waits(kind):
         assert call.path == "/"
         await bed.call(GOOD)
         call.reading_s, call.sent_s = call.reading_s - HANGS_S, 0.0
+        bed.calls._report_s = 0
         await until(lambda: call.is_overdue)
         goes_on.set()
         await task

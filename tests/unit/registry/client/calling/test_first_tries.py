@@ -1,6 +1,7 @@
 """What the library tells a replica for the comparison of versions."""
 
 import asyncio
+import time
 from collections import Counter
 from contextlib import suppress
 from unittest.mock import Mock
@@ -55,6 +56,11 @@ class Client:
             if error:
                 raise error
         return call.instance.address
+
+    def look(self):
+        """Report the calls that still wait, as the timer does."""
+        self.calls._report_s = 0
+        self.calls._find_late(time.monotonic())
 
     async def sums(self):
         await self.reporter.close()
@@ -153,7 +159,7 @@ async def test_a_call_that_hangs_counts_once_but_a_stream_does_not(status, sums)
         if status:
             call.answered(status)
         for _ in range(2):
-            client.calls._find_late()
+            client.look()
         assert await client.sums() == sums
 
 
@@ -169,7 +175,7 @@ async def test_a_call_that_has_hung_counts_again_only_if_it_fails(error, more):
     client = Client()
     with suppress(error), client.calls.made(client.view) as call:
         call.began_s -= HANGS_S
-        client.calls._find_late()
+        client.look()
         if error:
             raise error
 

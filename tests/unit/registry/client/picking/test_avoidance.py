@@ -124,6 +124,17 @@ def test_no_call_follows_a_trial_call_that_still_waits():
     assert not caller.avoided()
 
 
+def test_a_trial_call_of_the_shared_breaker_is_awaited_too():
+    caller = Caller()
+    caller.update(a=BreakerState.HALF_OPEN)
+    trial = CallState(caller.instances["a"])
+    trial.is_trial = True
+    caller.avoidance.began("a", trial)
+    caller.update()
+    assert caller.avoidance.changes_s <= caller.now_s
+    assert caller.avoided() == {"a": True}
+
+
 def test_a_new_registration_does_not_wait_for_the_trial_call_of_the_last():
     caller = Caller()
     caller.fail("aaaaa")
