@@ -4,8 +4,7 @@ The leader uses this rule for shared breakers, and each caller for its own calls
 policy's thresholds make an instance a *suspect*. Two tests can clear it:
 
 1. **Sources.** One reporter's failures in a row do not count while most successes come
-   from other reporters. If the instance is sick, they will soon fail, too. If they
-   stay silent, they have gone.
+   from other reporters. If the instance is sick, they will soon fail, too.
 2. **Peers.** If their share of bad calls is 10 % or more, that of the suspect must be
    twice as high, and unlikely by chance. So a broken caller, path or dependency ejects
    no instance. But if one peer works while most fail, the fault is not common to all.
@@ -24,7 +23,7 @@ from typing import NamedTuple
 
 from registry.selection.sliding_window import SlidingWindow
 from registry.state.catalog.causes.cause_texts import BreakerCause
-from registry.state.catalog.policies.policy import BreakerSettings, WindowType
+from registry.state.catalog.policies.policy import BreakerSettings
 
 # Callers of this rule pass a sample of at most so many peers.
 MAX_PEERS = 32
@@ -94,21 +93,16 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
     """Sum up a peer's calls. ``overdue``: running calls that count as failed."""
     if now_s - window.last_s > REMEMBERED_S and not overdue:
         return Peer()
-    total, in_a_row = window.total(now_s), window.consecutive + overdue
+    total = window.total(now_s)
     calls = total.calls or 1
     return Peer(
-        (total.failures / calls, 1.0 if in_a_row else window.failed_lately),
-        ((total.failures + total.slow) / calls, 1.0 if in_a_row else window.bad_lately),
-        in_a_row,
+        (total.failures / calls, 1.0 if overdue else window.failed_lately),
+        ((total.failures + total.slow) / calls, 1.0 if overdue else window.bad_lately),
+        window.consecutive + overdue,
         total.failures + total.slow,
         is_unreachable=window.consecutive_connect > 0,
         last_s=now_s if overdue else window.last_s,
     )
-
-
-def without_stale(peers: Sequence[Peer], stale_s: float) -> list[Peer]:
-    """Forget the calls of the peers that have had none since this time."""
-    return [one if one.last_s >= stale_s else Peer(load=one.load) for one in peers]
 
 
 def compares(settings: BreakerSettings) -> bool:
@@ -128,17 +122,16 @@ def reason_to_eject(
 ) -> str | None:
     """Return why an instance is sick, in a few words; None if it is not."""
     for one in _suspicions(settings, window, now_s, overdue):
-        is_lasting = _is_lasting(window) and not lead
         if not compares(settings):
             is_sick = True
-        elif one.kind in _ROWS and not is_lasting and window.is_row_contradicted(now_s):
+        elif one.kind in _ROWS and window.is_row_contradicted(now_s):
             is_sick = False
         elif lead:
             is_sick = _mostly_fails(one, window, now_s, lead)
         else:
-            total, stale_s = window.total(now_s), _stale_s(settings, window, now_s)
+            total = window.total(now_s)
             failed = (total.failures + overdue) / (total.calls + overdue)
-            is_sick = _stands_out(one, failed, without_stale(peers(), stale_s))
+            is_sick = _stands_out(one, failed, _without_idle(peers(), window))
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
             return one.kind.value.format(
@@ -152,18 +145,15 @@ def excuses_trial(
     peers: Sequence[Peer],
     *,
     is_slow: bool,
-    has_passed: bool = False,
+    is_unreachable: bool = False,
 ) -> bool:
-    """True if a failed or slow trial call shows nothing, as the peers do no better.
-
-    ``has_passed``: another trial call has passed.
-    """
+    """True if a failed or slow trial call shows nothing, as the peers do no better."""
     if not compares(settings):
         return False
+    if is_unreachable:
+        return _are_unreachable(peers)
     shares = [one.bad if is_slow else one.failed for one in peers]
-    if _working_load(peers, shares) >= 0.5:
-        return False
-    return _usual(shares) >= (SOUND_SHARE if has_passed else FAILING_SHARE)
+    return _working_load(peers, shares) < 0.5 and _usual(shares) >= FAILING_SHARE
 
 
 _ROWS = (_Threshold.CONNECT_ERRORS, _Threshold.ERRORS)
@@ -197,27 +187,17 @@ def _suspicions(
             yield _Suspicion(cause, share, every.calls, limit)
 
 
-def _is_lasting(window: SlidingWindow) -> bool:
-    """True if late successes cannot explain the row."""
-    is_old = window.last_s >= window.row_began_s + REPORTED_S
-    return is_old and window.consecutive >= LONG_ROW
-
-
-def _stale_s(settings: BreakerSettings, window: SlidingWindow, now_s: float) -> float:
-    """A peer without calls since this time is idle. Its old failures show nothing."""
-    if window.consecutive >= LONG_ROW:
-        return min(window.row_began_s, window.last_s - REPORTED_S)
-    total = window.total(now_s)
-    is_busy = total.failures + total.slow >= LONG_ROW
-    if is_busy and settings.window.type is WindowType.TIME:
-        return now_s - max(settings.window.size / 1_000, REPORTED_S)
-    return -inf
+def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer]:
+    """Forget the failures of the peers that have had no call during a long row."""
+    is_long = window.consecutive >= LONG_ROW
+    since_s = min(window.row_began_s, window.last_s - REPORTED_S) if is_long else -inf
+    return [one if one.last_s >= since_s else Peer(load=one.load) for one in peers]
 
 
 def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     """``failed``: the share of failures in the suspect's whole window."""
     if one.kind is _Threshold.CONNECT_ERRORS:
-        return not peers or not all(peer.is_unreachable for peer in peers)
+        return not _are_unreachable(peers)
     is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
     shares = [peer.bad if is_slow else peer.failed for peer in peers]
     if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
@@ -230,6 +210,10 @@ def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
         return False
     usual = _usual(shares)
     return usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual))
+
+
+def _are_unreachable(peers: Sequence[Peer]) -> bool:
+    return bool(peers) and all(peer.is_unreachable for peer in peers)
 
 
 def _working_load(
@@ -250,11 +234,8 @@ def _mostly_fails(
     if lead is Lead.INHERITED and every.calls > every.failures:
         return False
     if one.kind in _ROWS:
-        # A short burst does not outweigh the successes before it.
-        until_s = now_s if 2 * every.failures > every.calls else window.last_s
-        return until_s >= window.row_began_s + REPORTED_S
-    is_known = now_s - window.first_s >= REPORTED_S
-    return one.kind is _Threshold.FAILURE_RATE and is_known and _exceeds(one, 0.5)
+        return now_s >= window.row_began_s + REPORTED_S
+    return one.kind is _Threshold.FAILURE_RATE and _exceeds(one, 0.5)
 
 
 def _usual(shares: Sequence[tuple[float, float]]) -> float:

@@ -25,7 +25,7 @@ OTHERS = "others"
 # reporter whose calls all fail would reach a failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
 # In the shares of the latest calls, each new call leaves so much of the old value.
-_KEPT = 0.75
+KEPT = 0.75
 # The end of a bucket may be rounded down to just before it.
 _ROUNDING_S = 0.001
 
@@ -114,16 +114,13 @@ class SlidingWindow:
         last.calls += 1
         part.calls += 1
         self._sums[reporter].calls += 1
-        self.failed_lately *= _KEPT
-        self.bad_lately *= _KEPT
+        self.failed_lately *= KEPT
+        self.bad_lately *= KEPT
         self.last_s = now_s
 
-    def add(
-        self, reporter: str, counts: Counts, now_s: float, *, is_older: bool = False
-    ) -> None:
-        """Count one reporter's calls. ``is_older``: they ended before the row began."""
-        if not is_older:
-            self._count_in_a_row(counts)
+    def add(self, reporter: str, counts: Counts, now_s: float) -> None:
+        """Count one reporter's calls."""
+        self._count_in_a_row(counts)
         failures = counts.errors + counts.connect_errors
         added = _Sum(counts.ok + failures, failures, counts.slow)
         if not added.calls:
@@ -134,7 +131,7 @@ class SlidingWindow:
             self.row_began_s, self._row_source = now_s, reporter
         elif failures and reporter != self._row_source:
             self._row_source = None
-        weight = 1 - _KEPT**added.calls
+        weight = 1 - KEPT**added.calls
         failed, slow = failures / added.calls, counts.slow / added.calls
         self.failed_lately += weight * (failed - self.failed_lately)
         self.bad_lately += weight * (failed + slow - self.bad_lately)
@@ -181,6 +178,11 @@ class SlidingWindow:
         self._expire(now_s)
         passed = {name: one.calls - one.failures for name, one in self._sums.items()}
         return 2 * passed.get(self._row_source, 0) < sum(passed.values())
+
+    def reporters_with(self, share: float) -> list[str]:
+        """Return the reporters with at least this share of failed or slow calls."""
+        sums = self._sums.items()
+        return [r for r, one in sums if one.failures + one.slow >= share * one.calls]
 
     def _by_reporter(self, now_s: float) -> list["_Sum | Totals"]:
         self._expire(now_s)

@@ -111,6 +111,7 @@ from registry.proxy import access_log, tracing
 from registry.proxy.counters import MAX_LABELED_SERVICES
 from registry.proxy.records import MAX_PATH_CHARS
 from registry.replication import write_queue
+from registry.routing.breakers.peers import MAX_PAIRS
 from registry.routing.callers import lookups
 from registry.routing.canaries.verdicts import comparisons, crashes
 from registry.routing.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
@@ -292,6 +293,7 @@ BOUNDS = {
         f" {_size(log_sums.MAX_BLAME_BYTES)} in all"
     ),
     "instances whose routing keys": f"{MAX_KEYED:,}",
+    "pairs of a caller and an instance": f"{MAX_PAIRS:,}",
     "requests whose chunked": f"{MAX_REQUESTS:,}",
     "tracked picks at one replica": f"{leases.MAX_LEASES:,}",
     "instances whose calls": f"{pending.MAX_INSTANCES:,}",

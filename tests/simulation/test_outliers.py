@@ -26,6 +26,9 @@ IN_GATE = (
     "caller busy elected",
     "hangs busy elected",
     "three-of-four busy",
+    "zone-caller busy uneven",
+    "whole-zone busy uneven",
+    "in-turn picks uneven",
     "recovers 500 busy hashed",
     "recovers slower busy adaptive",
 )

@@ -30,14 +30,11 @@ from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
 from registry.routing.outcomes.counting import fails
 from registry.selection.outliers import (
-    REPORTED_S,
     Lead,
     Peers,
     excuses_trial,
     reason_to_eject,
-    without_stale,
 )
-from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
 from registry.state.catalog.causes.cause_texts import BreakerCause, with_first
 from registry.state.catalog.commands import Counts
@@ -55,9 +52,6 @@ UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
 PROBATION_S = 120.0
-# Replicas send an instance's successes to the leader only after they have learned that
-# one of its calls failed. Those successes arrive within this time of the first failure.
-SUCCESSES_S = 0.3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 MONITOR = BreakerState.MONITOR
@@ -77,7 +71,6 @@ class _Trial:
     ok: int = 0
     slow: int = 0
     failed: int = 0
-    is_unreachable: bool = False
     # Whether this round had a call, however it ended.
     is_used: bool = False
 
@@ -88,7 +81,8 @@ class CircuitBreaker:
     Invariant: ``_window`` and ``_trial`` hold only calls that were picked since the
     breaker's last transition. There are two exceptions: trial calls that passed in
     earlier rounds, and a failed trial call after which the breaker closed because the
-    other instances did no better.
+    other instances did no better. While the breaker is half open, ``_window`` holds
+    only the bad trial calls, which name the callers to compare by.
     """
 
     __slots__ = (
@@ -161,7 +155,7 @@ class CircuitBreaker:
         """Adopt the catalog's breaker record. Return True if it is a new transition."""
         if self.epoch == (0 if record is None else record.epoch):
             return False
-        before, trial = self.state, self._trial
+        before, trial, window = self.state, self._trial, self._window
         if before is HALF_OPEN:
             self._trials_end_s = self._since_s + self._round_s
         self._record = record
@@ -176,9 +170,9 @@ class CircuitBreaker:
             self._probation_ends_s = now_s + PROBATION_S
         if trial.failed and self.state is CLOSED and self._mode is BreakerMode.ENFORCE:
             # A trial call failed, but the breaker closed because the other instances do
-            # no better. Record the failure: with an empty window, this instance would
+            # no better. Keep the failure: with an empty window, this instance would
             # look healthy when the others are compared with it.
-            self._window.add("", ERROR, now_s)
+            self._window = window
         return True
 
     def change_settings(self, settings: BreakerSettings) -> None:
@@ -199,8 +193,7 @@ class CircuitBreaker:
         if epoch != self.epoch:
             return False
         if self.state is CLOSED and self._mode is not BreakerMode.DISABLED:
-            is_older = self._is_older(counts, now_s)
-            self._window.add(reporter, counts, now_s, is_older=is_older)
+            self._window.add(reporter, counts, now_s)
             if counts.ok:
                 self._probation_ends_s = -math.inf
             return True
@@ -210,24 +203,10 @@ class CircuitBreaker:
             trial.ok += counts.ok
             trial.slow += counts.slow
             trial.failed += counts.errors + counts.connect_errors
-            trial.is_unreachable |= counts.connect_errors > 0
+            if fails(counts):
+                self._window.add(reporter, counts, now_s)
             return True
         return False
-
-    def _is_older(self, counts: Counts, now_s: float) -> bool:
-        """True for successes that probably happened before the streak of failures.
-
-        Other replicas send their earlier successes only when they learn of the
-        failures. Such late reports must not end a streak that is long enough to open
-        the breaker.
-        """
-        window, settings = self._window, self._settings
-        if fails(counts) or now_s > window.first_s + SUCCESSES_S:
-            return False
-        return (
-            0 < settings.consecutive_errors <= window.consecutive
-            or 0 < settings.consecutive_connect_errors <= window.consecutive_connect
-        )
 
     def check_passed(self, now_s: float) -> None:
         """End the back-off of an open breaker early, as a health check has passed.
@@ -354,14 +333,11 @@ class CircuitBreaker:
         return None
 
     def _is_excused(self, peers: Peers) -> bool:
-        trial, open_ms = self._trial, self._record.open_ms if self._record else 0
-        # Ignore the peers that have had no call since about the time of the ejection.
-        stale_s = self._since_s - max(open_ms / 1_000, REPORTED_S)
-        return not trial.is_unreachable and excuses_trial(
+        return excuses_trial(
             self._settings,
-            without_stale(peers(), stale_s),
-            is_slow=not trial.failed,
-            has_passed=trial.ok > trial.slow,
+            peers(),
+            is_slow=not self._trial.failed,
+            is_unreachable=self._window.consecutive_connect > 0,
         )
 
     def _tripped(

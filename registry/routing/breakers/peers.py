@@ -1,21 +1,39 @@
 """Finds the peers that the leader compares an instance with before ejecting it.
 
-The instance in question is called the suspect. Replicas send nothing about an instance
-whose calls all pass. So an instance without reports counts as a healthy peer if it gets
-calls, or would get them after ejections. An instance is not a peer while it is ejected,
-or so new that its failures may not have been reported yet.
+The instance in question is called the suspect. It is compared with what the callers
+that fail there get, or would get, at the other listed instances:
+
+1. **Where they all fail, too, the peer fails,** however well it serves other callers.
+2. **Elsewhere, all reported calls count.**
+3. **A peer without reports works,** as replicas send nothing while all calls pass. But
+   it counts only if it gets these callers' calls, or would get them after ejections,
+   and if it is not so new that its failures may still be on their way.
+
+If a zone's only caller fails there, nothing shows whether the caller or the zone is
+broken. Then 3 ejects the zone, which moves the calls. If they fail in the next zone,
+too, 1 excuses the first trial calls, and keeps the zone listed for ``REMEMBERED_S``.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from math import inf
+from typing import NamedTuple
 
 from registry.limits.budgets.cache import Cache
 from registry.model import Instance, Registration, Status
 from registry.ports import Clock
-from registry.selection.outliers import MAX_PEERS, Peer, peer_of
+from registry.routing.outcomes.counting import fails
+from registry.selection.outliers import (
+    FAILING_SHARE,
+    MAX_PEERS,
+    REMEMBERED_S,
+    REPORTED_S,
+    SOUND_SHARE,
+    Peer,
+    peer_of,
+)
 from registry.selection.routes import Split, ordinary_split
-from registry.selection.sliding_window import SlidingWindow
-from registry.state.catalog.commands import Key
+from registry.selection.sliding_window import KEPT, SlidingWindow
+from registry.state.catalog.commands import Heard, Key
 from registry.state.catalog.policies.policy import Policy, max_ejected
 from registry.state.catalog.policies.subsets import is_in, subsets_of
 from registry.state.catalog.records import key_of
@@ -25,6 +43,8 @@ from registry.state.catalog.views import Catalog
 # again after each ejection would be slow.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
+# The most pairs of an instance and a caller whose latest failures are remembered.
+MAX_PAIRS = 20_000
 # An instance counts as new for this long. A new instance without reports is not used as
 # a peer if it appeared after the suspected instance's first failure.
 NEW_S = 30.0
@@ -33,9 +53,20 @@ NEW_S = 30.0
 # a failing instance from being ejected.
 _UNTRIED = Peer(bad=(1.0, 1.0))
 
-# A peer's key, its call statistics, its weight in the traffic split, and the time at
-# which it appeared (-inf unless it is new).
-_Found = tuple[Key, Peer, float, float]
+# An instance, its weight in the traffic split, and its calls if any were reported.
+_Found = tuple[Instance, float, Peer | None]
+
+
+class _Latest(NamedTuple):
+    """The shares among one caller's latest calls to one instance."""
+
+    unreachable: float = 0.0
+    failed: float = 0.0
+    bad: float = 0.0
+    last_s: float = -inf
+
+
+_NONE = _Latest()
 
 
 class PeerFinder:
@@ -52,7 +83,29 @@ class PeerFinder:
         self._samples: Cache[str, tuple[float, list[Key]]] = Cache(
             MAX_SAMPLES, unit_bytes=0
         )
-        self._found: dict[str, list[_Found]] = {}
+        self._found: dict[str, dict[Key, _Found]] = {}
+        # By instance, generation, epoch and caller. Replicas stop sending successes
+        # after a new registration or a transition, so older failures must not count.
+        self._latest: Cache[tuple[Key, int, int, str], _Latest] = Cache(
+            MAX_PAIRS, unit_bytes=0
+        )
+
+    def hear(self, heard: Heard, now_s: float) -> None:
+        """Note one caller's calls to an instance."""
+        one, counts = self._catalog.shown(heard.key), heard.counts
+        generation = one.registration.generation if one else 0
+        pair = heard.key, generation, heard.epoch, heard.reporter
+        failed = counts.errors + counts.connect_errors
+        calls, former = counts.ok + failed, self._latest.get(pair, _NONE)
+        if calls and (fails(counts) or former is not _NONE):
+            # Rare failures do not add up, even if their caller reports no successes.
+            kept, is_recent = KEPT**calls, now_s - former.last_s < REPORTED_S
+            bad = (counts.connect_errors, failed, failed + counts.slow)
+            shares = [
+                kept * old * is_recent + (1 - kept) * count / calls
+                for old, count in zip(former[:3], bad, strict=True)
+            ]
+            self._latest.put(pair, _Latest._make((*shares, now_s)), 1)
 
     def reset(self) -> None:
         """Clear the cache of peers, so that the next comparison uses current data."""
@@ -60,53 +113,63 @@ class PeerFinder:
 
     def of(self, key: Key, now_s: float) -> list[Peer]:
         """Return the peers of an instance."""
-        name, suspect = key[0], self._catalog.shown(key)
-        policy = self._catalog.policies.in_force(name)
-        if name not in self._found:
-            self._found[name] = self._find(name, policy, now_s)
-        split, window = ordinary_split(policy.routes), self._window_of(key)
-        own = _weight(suspect.registration, split) if suspect else 0.0
-        others = [one for one in self._found[name] if one[0] != key]
-        peers = [
-            peer._replace(load=weight / own) if weight < own else peer
-            for _, peer, weight, new_s in others
-            if not (window and new_s > window.first_s)
-        ]
-        return [_UNTRIED] if others and not peers else peers
-
-    def _find(self, name: str, policy: Policy, now_s: float) -> list[_Found]:
-        split = ordinary_split(policy.routes)
-        sample = [
-            (key, shown, _weight(shown.registration, split))
-            for key in self._sample(name, now_s)
-            if (shown := self._catalog.shown(key)) and shown.status is Status.HEALTHY
-        ]
-        in_use = sum(weight > 0 for *_, weight in sample)
-        uses_reserve = policy.failover or in_use <= max_ejected(
-            len(sample), policy.breaker
-        )
-        found = []
-        for key, shown, weight in sample:
-            if shown.is_cut_off:
+        suspect, window = self._catalog.shown(key), self._window_of(key)
+        if suspect is None or window is None:
+            return []
+        policy = self._catalog.policies.in_force(key[0])
+        if key[0] not in self._found:
+            self._found[key[0]] = dict(self._find(key[0], policy, now_s))
+        found, callers = self._found[key[0]], window.reporters_with(SOUND_SHARE)
+        own = _weight(suspect.registration, ordinary_split(policy.routes)) or 1
+        # The calls that each instance gets for one call to the suspect. A single caller
+        # is assumed to stay in its zone.
+        loads = {
+            other: min(1.0, weight / own)
+            for other, (one, weight, _) in found.items()
+            if weight
+            if len(callers) > 1 or one.registration.zone == suspect.registration.zone
+        }
+        can_move = len(loads) <= max_ejected(len(found), policy.breaker)
+        new_ms = self._clock.wall_ms() - 1_000 * min(NEW_S, now_s - window.first_s)
+        peers, without_peers = [], []
+        for other, (one, _, peer) in found.items():
+            is_spare = can_move and _can_get_calls(one.registration, policy)
+            load = loads.get(other, float(is_spare))
+            if other == key or one.is_cut_off or not (peer or load):
                 continue
-            if uses_reserve and _can_get_calls(shown.registration, policy):
-                weight = weight or inf
-            window = self._window_of(key)
-            if window is not None and not window.is_empty:
-                found.append((key, peer_of(window, now_s), weight, -inf))
-            elif weight:
-                found.append((key, Peer(), weight, self._new_s(shown, now_s)))
-        return found
+            # The time may come from a clock that is ahead.
+            if peer or not new_ms < one.since_ms < new_ms + 2_000 * NEW_S:
+                in_all = (peer or Peer())._replace(load=load)
+                peers.append(self._as_seen_by(callers, one, in_all, now_s))
+            else:
+                without_peers = [_UNTRIED]
+        return peers or without_peers
 
-    def _new_s(self, one: Instance, now_s: float) -> float:
-        """Return when an instance appeared, or -inf if it is no longer new.
+    def _as_seen_by(
+        self, callers: list[str], one: Instance, peer: Peer, now_s: float
+    ) -> Peer:
+        """Apply rule 1 to a peer's calls. It holds even while the peer is idle."""
+        place = key_of(one.registration), one.registration.generation, one.epoch
+        each = [self._latest.get((*place, caller), _NONE) for caller in callers]
+        least = _Latest(*map(min, zip(*each, strict=True)))
+        if least.bad < FAILING_SHARE or now_s - least.last_s > REMEMBERED_S:
+            return peer
+        return peer._replace(
+            failed=(1.0, 1.0) if least.failed >= FAILING_SHARE else peer.failed,
+            bad=(1.0, 1.0),
+            is_unreachable=peer.is_unreachable or least.unreachable >= FAILING_SHARE,
+            last_s=inf,
+        )
 
-        A clock skew of seconds only shifts the period in which the instance counts as
-        new.
-        """
-        since_ms = max(one.since_ms, one.breaker.since_ms if one.breaker else 0)
-        age_s = (self._clock.wall_ms() - since_ms) / 1_000
-        return now_s - age_s if abs(age_s) < NEW_S else -inf
+    def _find(
+        self, name: str, policy: Policy, now_s: float
+    ) -> Iterator[tuple[Key, _Found]]:
+        split = ordinary_split(policy.routes)
+        for key in self._sample(name, now_s):
+            if (one := self._catalog.shown(key)) and one.status is Status.HEALTHY:
+                calls = self._window_of(key)
+                peer = peer_of(calls, now_s) if calls and not calls.is_empty else None
+                yield key, (one, _weight(one.registration, split), peer)
 
     def _sample(self, name: str, now_s: float) -> list[Key]:
         until_s, keys = self._samples.get(name) or (now_s, [])

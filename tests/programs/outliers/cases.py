@@ -71,6 +71,81 @@ OVERLOADED = {
     )
     for pct in (95, 110, 200)
 }
+
+
+def _split(pct):
+    shares = {"v2": pct, "v1": 100 - pct}.items()
+    split = [{"subset": {"version": name}, "pct": pct} for name, pct in shares]
+    return {"routes": [{"split": split}]}
+
+
+def _in_turn(call):
+    """The second instance fails shortly, and later the first one fails for good."""
+    return call.at_s < 4 if call.instance else call.at_s > 20
+
+
+# The cases below have their own instances, as some get only some callers' calls.
+_ZONES = Case(fails, instances=4, zones="aabb", callers_zone="a")
+# A short ejection must show whose fault it is. That is remembered for five minutes.
+_IN_ZONE = replace(
+    _ZONES,
+    trouble=HARMLESS["caller"].trouble,
+    callers_zone="b",
+    calls_per_s=3,
+    broken_per_s=3,
+    lasts_s=290,
+)
+_MOSTLY = Case(_sets(_share(0.6), status=500), instances=4, of_v2=3)
+# The last calls to the other zone fail. Then the callers' own zone fails.
+_IDLE_PEER = Case(
+    _sets(_in_turn, status=500),
+    sick=2,
+    instances=2,
+    zones="ba",
+    callers_zone="b",
+    broken_per_s=1,
+    broken_for_s=3,
+)
+UNEVEN_HARMLESS = {
+    "zone-caller": _IN_ZONE,
+    "zone-of-three": replace(_IN_ZONE, instances=3, zones="abc"),
+    "zone-firewall": replace(_IN_ZONE, trouble=HARMLESS["firewall"].trouble),
+    "zone-shared": replace(_IN_ZONE, callers_zone="a", broken_per_s=9),
+    "zone-majority": replace(_IN_ZONE, instances=3, zones="aab", lasts_s=60),
+    "zone-crowd": replace(_IN_ZONE, calls_per_s=20),
+    "one-route": Case(
+        _sets(lambda call: _is_broken(call) and not call.instance, status=500),
+        broken_per_s=30,
+    ),
+    "rare-calls": Case(fails, calls_per_s=0.1, lasts_s=600),
+    "idle-version": replace(_MOSTLY, policy=_split(100)),
+    "small-version": replace(_MOSTLY, policy=_split(99)),
+    "unrouted-version": replace(
+        _MOSTLY, of_v2=2, policy={"routes": [{"subset": {"version": "v2"}}]}
+    ),
+    "slow-restart": replace(HARMLESS["all-slow"], instances=2, joins_s=30),
+    "outage-restart": Case(fails, instances=4, joins_s=30),
+}
+UNEVEN_SICK = {
+    "whole-zone": replace(_ZONES, sick=2),
+    "only-in-zone": replace(_ZONES, sick=1, zones="abbb"),
+    "canary": Case(fails, sick=1, of_v2=1, policy=_split(50)),
+    "whole-version": Case(fails, sick=2, instances=4, of_v2=2, policy=_split(100)),
+    "leader-refuses": Case(
+        _sets(error=ConnectionRefusedError), sick=1, has_leader=True
+    ),
+    "idle-peer": _IDLE_PEER,
+    "idle-for-long": replace(
+        _IDLE_PEER,
+        trouble=_sets(
+            lambda call: _in_turn(call) and (call.instance or call.number % 5),
+            status=500,
+        ),
+        calls_per_s=1,
+        lasts_s=1_200,
+    ),
+    "in-turn": Case(_sets(_in_turn, status=500), sick=2, instances=2),
+}
 CALLERS = {
     "busy": {},
     "timeouts": {"gives_up": False},
@@ -103,6 +178,9 @@ def _all():
             case = replace(SICK[name], keys=500, policy=HASHED, **callers)
             yield f"{name} {kind} hashed of-5", case
             yield f"recovers {name} {kind} hashed", _passing(case)
+        for name, case in (UNEVEN_HARMLESS | UNEVEN_SICK).items():
+            if kind != "timeouts":
+                yield f"{name} {kind} uneven", replace(case, **callers)
         yield f"three-of-four {kind}", Case(fails, sick=3, instances=4, **callers)
 
 

@@ -10,11 +10,22 @@ from math import inf, sqrt
 from statistics import fmean, stdev
 from typing import NamedTuple
 
-from tests.programs.outliers.cases import CASES, HARMLESS, OVERLOADED
+from tests.programs.outliers.cases import (
+    CASES,
+    HARMLESS,
+    OVERLOADED,
+    UNEVEN_HARMLESS,
+    UNEVEN_SICK,
+)
 from tests.programs.outliers.world import Case, run
 
 ENLARGED, STANDARD_ERRORS = 40, 5
 MAX_EJECTED_PCT, BACK_WITHIN_S = 2.0, 20.0
+# The bad calls, in percent, if the sick instances get half of the calls, or all. Quiet
+# callers report late.
+MAX_UNEVEN_PCT = {"busy": 10, "picks": 10, "quiet": 20}
+# An idle peer's failures count for 20 errors in a row and 8 s, or for five minutes.
+MAX_UNEVEN_PCT |= {"idle-peer": 20, "idle-for-long": 30}
 # The bad calls of one busy caller, in percent, if one of five instances is sick.
 MAX_BAD_PCT = {
     "rr": {"hangs": 2.5, "500": 2.5},
@@ -36,10 +47,12 @@ def limit_of(name):
     if trouble in OVERLOADED or trouble == "three-of-four":
         return Limit("% more bad calls", 1, _more_bad_pct)
     has_lost = "elected" in rest and trouble in ("dependency", "all-hang")
-    if trouble in HARMLESS and not has_lost:
+    if trouble in HARMLESS | UNEVEN_HARMLESS and not has_lost:
         return Limit("% ejected", MAX_EJECTED_PCT, lambda *a: run(*a).ejected_pct)
     most = inf
-    if callers in ("busy", "timeouts") and rest[-1] in ("of-5", "alone"):
+    if trouble in UNEVEN_SICK:
+        most = MAX_UNEVEN_PCT.get(trouble, MAX_UNEVEN_PCT[callers])
+    elif callers in ("busy", "timeouts") and rest[-1] in ("of-5", "alone"):
         most = MAX_BAD_PCT[rest[0]].get(trouble, inf)
     elif trouble in ("hangs", "500") and rest[-1] in ("of-2", "elected"):
         most = 33 if "elected" in rest else 10  # It is ejected for most of the time.

@@ -100,10 +100,9 @@ def test_a_row_needs_a_second_source_while_others_succeed():
 
 
 def test_an_elected_leader_is_judged_only_when_its_successes_are_known():
-    failing, bursty = window_of("xxxxx"), window_of(WELL + "xxxxx")
+    failing = window_of("xxxxx")
     assert not reason_to_eject(USUAL, failing, 1.0, lead=Lead.OWN)
     assert reason_to_eject(USUAL, failing, REPORTED_S, lead=Lead.OWN)
-    assert not reason_to_eject(USUAL, bursty, REPORTED_S, lead=Lead.OWN)
 
 
 @pytest.mark.parametrize(
@@ -114,10 +113,10 @@ def test_a_failed_trial_is_excused_only_if_all_peers_fail_often(peers, is_excuse
     assert excuses_trial(USUAL, peers_of(*peers), is_slow=False) == is_excused
 
 
-def test_a_caller_that_has_gone_and_an_idle_peer_do_not_protect_it_for_long():
-    window, found = window_of(WELL), []
+def test_an_idle_peer_does_not_protect_it_for_long():
+    window, found = window_of(""), []
     for now_s in range(1, 21):
-        window.add("new", ERROR, now_s)
+        window.add("a", ERROR, now_s)
         found.append(bool(reason_to_eject(USUAL, window, now_s, lambda: peers_of("x"))))
     assert found == [*19 * [False], True]
 
