@@ -204,6 +204,7 @@ def _show_states(
     rows = [
         _row(one.service_name, one.health, counted.pop(one.service_name, empty), one)
         for one in states.described
+        if one.service_name in counted or listed is None or one.health != "healthy"
     ]
     # The answer does not tell healthy services from those that it has left out.
     rest = None if states.left_out else HealthState.HEALTHY

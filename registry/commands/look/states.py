@@ -126,7 +126,7 @@ class Headlines:
 
 def colour_of(state: ServiceHealth, traffic: Traffic | None = None) -> str:
     """Return the colour of a service's headline. It is not green above many errors."""
-    colour = COLOURS.get(state.health, "")
+    colour = COLOURS.get(HealthState.DEGRADED if state.slow else state.health, "")
     has_many_errors = traffic and traffic.error_ratio >= MANY_ERRORS
     return "" if colour == "green" and has_many_errors else colour
 

@@ -13,7 +13,7 @@ calls that it makes to other services *explain* them if all of this holds:
    for its other callers, and this caller reaches no service at all.
 
 The cause is the first service on the way whose symptom is not explained. But if
-that service works for its other callers, and one version of the last caller has nearly
+that service works for other callers, and one version of the last caller has nearly
 all of that caller's errors, the cause is that version.
 
 A slow service is explained by the dependency that has become slow, too, and for which
@@ -228,13 +228,15 @@ class LikelyCauses:
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
     def _serves_others(self, step: _Step, caller: str) -> bool:
-        """True if the other callers of a service clearly lack this caller's errors."""
-        service, calls, _ = step
-        keys = [key for key in self._traffic.callers_of(service) if key[2] != caller]
-        others = self._traffic.failed(service, keys := keys[:MAX_COMPARED])
+        """True if at least half of a service's other callers clearly lack errors."""
+        (service, calls, _), traffic = step, self._traffic
+        keys = [k for k in traffic.callers_of(service)[:MAX_COMPARED] if k[2] != caller]
+        working = [key for key in keys if traffic.works(key, calls.since_ms)]
+        failing = [k for k in keys if k not in working and traffic.failed_calls(k)]
+        others = traffic.failed(service, working)
         expected = 0 if calls.are_slow else calls.share * others.total
         is_clear = expected >= MIN_BAD and others.bad <= PART_SHARE * expected
-        return is_clear and any(self._traffic.works(k, calls.since_ms) for k in keys)
+        return is_clear and len(working) >= len(failing)
 
     def _bad_version(self, service: str, onset_ms: int) -> str:
         """Return a worse or new version with nearly all errors; empty if none is."""
@@ -269,7 +271,7 @@ class LikelyCauses:
         reason, version = f"{shown} {'is down' if is_down else does}", ""
         sender = way[-2].service if between else victim
         if self._serves_others(way[-1], sender):
-            evidence += f"; {callee} works for its other callers"
+            evidence += f"; {callee} works for other callers"
             if version := self._bad_version(sender, calls.since_ms):
                 who = f"version {version} of {sender}" if sees(sender) else HIDDEN
                 reason = f"{who} sends failing requests to {shown}"

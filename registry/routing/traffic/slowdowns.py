@@ -52,6 +52,8 @@ class Slowdowns(Listener):
     def __init__(self, traffic: TrafficMeter) -> None:
         self._traffic = traffic
         self._paces: OrderedDict[DependencyKey, _Pace] = OrderedDict()
+        # Those with a ``since_ms``, so that a survey need not read the others.
+        self._slowed: set[DependencyKey] = set()
 
     def restored(self) -> None:
         """What was known of the callers still holds."""
@@ -63,8 +65,9 @@ class Slowdowns(Listener):
                 pace = _Pace(command.at_ms)
             self._paces[counts.key] = pace
             self._follow(pace, counts, command.at_ms)
+            (self._slowed.add if pace.since_ms else self._slowed.discard)(counts.key)
         while len(self._paces) > MAX_DEPENDENCIES:
-            self._paces.popitem(last=False)
+            self._slowed.discard(self._paces.popitem(last=False)[0])
 
     def _follow(self, pace: _Pace, counts: CallCounts, at_ms: int) -> None:
         if at_ms - pace.since_ms > KEPT_MS:
@@ -81,7 +84,7 @@ class Slowdowns(Listener):
 
     def names(self) -> set[str]:
         """Return the services that may be slow."""
-        return {key[0] for key, pace in self._paces.items() if pace.since_ms}
+        return {key[0] for key in self._slowed}
 
     def of(self, service: str) -> Slowness | None:
         """Say how slow a service is; None if it is not."""

@@ -77,6 +77,7 @@ async def test_commands_say_that_a_chain_is_slow_and_a_pipe_keeps_its_lines():
             shown = await in_terminal(api, command)
             assert shown.startswith("shop is probably slow because stock is slow")
             assert "p95 1.8 s, usually 15 ms" in shown
+        assert "1 listed" not in await in_terminal(api, "services --troubled")
         why, doctor = await run(api, "why", "shop"), await run(api, "doctor")
         shown = await in_terminal(api, "why shop")
 

@@ -219,7 +219,7 @@ async def test_a_version_is_named_if_only_its_requests_fail(is_new):
     assert near.text.startswith(
         "shop probably fails because version 2 of shop sends failing requests to stock"
     )
-    assert near.text.endswith("; stock works for its other callers")
+    assert near.text.endswith("; stock works for other callers")
     assert (near.service_name, near.version, near.chain) == ("shop", "2", [])
     assert (far.service_name, far.version, far.chain) == ("shop", "2", ["shop"])
     hidden = cause_of(shop, "web", lambda name: name != "shop")
@@ -231,9 +231,16 @@ async def test_a_version_is_named_if_only_its_requests_fail(is_new):
     ]
 
 
+def test_a_second_broken_caller_does_not_hide_that_others_are_served():
+    shop = Shop(*CHAIN, "cart>stock", "mail>stock")
+    shop.rounds(4, dict.fromkeys((*CHAIN, "mail>stock"), 50))
+
+    assert cause_of(shop, "shop").text.endswith("stock works for other callers")
+
+
 @pytest.mark.parametrize("fault", [{"of_others": 40}, {"of_v1": 250}])
 def test_a_new_version_is_not_blamed_if_others_fail_too(fault):
     cause = cause_of(with_bad_requests(**fault), "shop")
 
     assert (cause.service_name, cause.version) == ("stock", "")
-    assert ("works for its other callers" in cause.text) == ("of_v1" in fault)
+    assert ("works for other callers" in cause.text) == ("of_v1" in fault)
