@@ -26,6 +26,7 @@ OF_SERVICES = {
     "RegistryServiceCallsFail",
     "RegistryServiceHasNoLeader",
     "RegistryServiceFailedOver",
+    "RegistryServiceSlow",
     "RegistryManyFailedOver",
     "RegistryOutagesLeftOut",
     "RegistryDegradedLeftOut",

@@ -177,7 +177,7 @@ async def test_given_up_calls_show_beside_the_errors() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.until_has("main", "Given up", "50 %")
         await page.open(f"{harness.url}/#/services/shop")
-        await page.until_has("#state", "50 % of the reported calls fail or hang")
+        await page.until_has("#state", "50 % of the reported calls fail or hang (most")
         await page.until_has(".reported", "Given up by callers", "50 %")
         await page.until_has(".row.instance", "50 %")
         await page.until_has(".charts", "Given up")
