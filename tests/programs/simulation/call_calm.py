@@ -212,8 +212,16 @@ class CallCalm:
         opened_s = now_s()
         await self._surely(partial(self._open, target))
         await asyncio.sleep(self._told_s)
-        if _replica_of(home).duties.steady_s() < now_s() - opened_s + LATE_S:
-            return  # A replica that has just missed its leader sits the round out.
+        # A replica that has just missed its leader sits the round out with its permits.
+        unsteady = {
+            node.node_id
+            for node in self._nodes
+            if _replica_of(node).duties.steady_s() < now_s() - opened_s + LATE_S
+        }
+        breaker = _breaker(_replica_of(home), target)
+        holders = dict(breaker.permits).keys() if breaker else ()
+        if home.node_id in unsteady or (holders and unsteady.issuperset(holders)):
+            return
         due_s = now_s() + 3 * self._told_s
         while (what := self._still_out()) and now_s() < due_s:
             if pick := await ways.pick(home, name, 0):

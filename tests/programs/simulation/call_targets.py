@@ -179,6 +179,7 @@ def draw_policy(random: Random) -> Policy:
         ),
         timeout_ms=random.choice((0, 0, 1_000)),
         explicit=random.choice(((), (), ("retry",))),
+        may_wait_ms=random.choice((0, 0, 60_000)),
     )
 
 
