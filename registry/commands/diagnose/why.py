@@ -154,7 +154,7 @@ def _say_states(
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
         lines = one.lines(told=told, with_advice=with_advice and len(states) == 1)
-        lines.insert(1, f"  last minute: {_calls_text(one.state)}")
+        lines.append(f"  last minute: {_calls_text(one.state)}")
         say_problem(lines, colour_of(one.state), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
     if others := [s.service_name for s in states if s.service_name not in named]:
