@@ -34,7 +34,7 @@ class Usual(NamedTuple):
     """The usual calls of a service."""
 
     p95_ms: float
-    # Calls per minute.
+    # Calls per minute. Timeouts count as hung.
     passed: float
     hung: float
     # The number of periods behind these values.
@@ -88,7 +88,7 @@ class UsualCalls:
         if is_down:
             return
         history.passed += passed
-        history.hung += counts.hung
+        history.hung += counts.hung + counts.timeouts
         if passed > counts.errors:  # The latencies include those of failed calls.
             add_latencies(history.latencies, counts.latencies)
         least_ms = PERIOD_MS if history.periods else FIRST_PERIOD_MS

@@ -126,11 +126,14 @@ async def test_other_failures_are_no_outage(case):
     assert not any(await world.calls(1_200, *callers))
 
 
-async def test_usual_long_polls_are_no_outage_even_if_few_calls_are_left_at_night():
-    world, polls = Traffic(), Caller(600, 0.97, kind="hung")
+@pytest.mark.parametrize("kind", ["hung", "timeouts"])
+async def test_usual_long_polls_are_no_outage_even_if_few_calls_are_left(kind):
+    world, polls = Traffic(), Caller(600, 0.97, kind=kind)
     await world.start()
 
-    assert not any(await world.calls(400, polls, Caller(600, 0)))
+    assert not any(
+        await world.calls(1_000, polls._replace(per_minute=1_200, failing=0.5))
+    )
     assert not any(await world.calls(200, polls))
 
 
