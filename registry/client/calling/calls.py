@@ -295,7 +295,7 @@ class Calls:
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
         count = partial(self._reporter.count, call.service, name, key=call.key)
-        if not call.is_overdue and call.view.is_overdue(call, limit_s):
+        if not call.is_overdue and call.view.hangs(call, limit_s):
             call.is_overdue = True
             self.abandoned[HUNG] += 1
             count(OVERDUE)

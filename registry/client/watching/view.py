@@ -464,7 +464,7 @@ class View:
         with self._lock:
             self._router.began(instance, call)
 
-    def is_overdue(self, call: CallState, limit_s: float) -> bool:
+    def hangs(self, call: CallState, limit_s: float = 0.0) -> bool:
         """Tell if a running call has waited too long; see ``Avoidance.is_overdue``."""
         with self._lock:
             return self._router.is_overdue(call, limit_s)

@@ -155,7 +155,7 @@ def _say_states(
     for one in first:
         lines = one.lines(told=told, with_advice=with_advice and len(states) == 1)
         lines.append(f"  last minute: {_calls_text(one.state)}")
-        say_problem(lines, colour_of(one.state), err=False)
+        say_problem(lines, colour_of(one.state, one.state.traffic), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
     if others := [s.service_name for s in states if s.service_name not in named]:
         say(f"also {some_of(others, len(others))}")

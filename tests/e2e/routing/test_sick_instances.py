@@ -9,7 +9,7 @@ import os
 import signal
 import subprocess
 import time
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from functools import partial
 
 import aiohttp
@@ -23,17 +23,21 @@ from bench.fakes.sick_services import (
     WORKS,
     Behaviour,
 )
-from bench.launchers.ports import LOOPBACK
 from bench.launchers.replica import environment
 from bench.launchers.waiting import MAX_WAIT_S
 from bench.peers.proxies import REGISTRY
-from registry.client import LockLost
 from tests.clients.running import installed
-from tests.support.services.sick_site import Service, in_background, sick_site, together
+from tests.support.services.sick_site import (
+    BAD_PATH,
+    Service,
+    election,
+    in_background,
+    sick_site,
+    together,
+)
 
 # The alert waits another 30 s, so the page comes within three minutes.
 DOWN_WITHIN_S = 150.0
-BAD_PATH = Behaviour(500, path="/bad")
 HANGING_PATH = HANGS._replace(path="/bad")
 
 
@@ -156,27 +160,6 @@ async def broken_caller(service):
     service.all_become(BAD_PATH)
     async with service.called(2), service.called(6, "/bad", by=service.other_caller):
         await stays_up_and_whole(service)
-
-
-@asynccontextmanager
-async def election(service):
-    """Run two candidates that fail on one path. Give the growing list of leaders."""
-    service.tags, leaders = ";tag=leader", []
-
-    async def candidate():
-        backend, client = await service.listen(), await service.site.client("-")
-        place = {"host": LOOPBACK, "port": backend.port}
-        async with client.registered(service.name, **place, drain_s=0) as me:
-            while True:
-                with suppress(LockLost):
-                    async with me.leading():
-                        leaders.append(backend)
-                        await asyncio.Future()
-
-    async with in_background(candidate()), in_background(candidate()):
-        await service.until(service.works)
-        service.all_become(BAD_PATH)
-        yield leaders
 
 
 async def mostly_broken_calls_to_the_leader(service):

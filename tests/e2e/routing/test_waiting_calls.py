@@ -14,10 +14,10 @@ import pytest
 
 from bench.fakes.sick_services import ENDLESS, FAILS, HANGS, Behaviour, Caller
 from registry.client.integrations.aiohttp import ServiceSession
-from tests.e2e.routing.test_sick_instances import election
 from tests.support.services.sick_site import (
     FOREVER_S,
     Service,
+    election,
     in_background,
     sick_site,
     together,

@@ -4,7 +4,7 @@ import asyncio
 import ssl
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -25,11 +25,12 @@ from bench.peers import proxies
 from bench.peers.ours import library, login, secured
 from bench.peers.peer import BODY, Setting
 from bench.peers.processes import ports
-from registry.client import AsyncRegistry
+from registry.client import AsyncRegistry, LockLost
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.http.access.grants import Right
 
 GIVE_UP_S = 3.0
+BAD_PATH = Behaviour(500, path="/bad")
 # It is longer than any test.
 FOREVER_S = 3_600.0
 
@@ -197,6 +198,27 @@ async def in_background(work: Awaitable[object]) -> AsyncIterator[None]:
         await asyncio.wait([task])
         if not task.cancelled():
             task.result()
+
+
+@asynccontextmanager
+async def election(service):
+    """Run two candidates that fail on one path. Give the growing list of leaders."""
+    service.tags, leaders = ";tag=leader", []
+
+    async def candidate():
+        backend, client = await service.listen(), await service.site.client("-")
+        place = {"host": LOOPBACK, "port": backend.port}
+        async with client.registered(service.name, **place, drain_s=0) as me:
+            while True:
+                with suppress(LockLost):
+                    async with me.leading():
+                        leaders.append(backend)
+                        await asyncio.Future()
+
+    async with in_background(candidate()), in_background(candidate()):
+        await service.until(service.works)
+        service.all_become(BAD_PATH)
+        yield leaders
 
 
 async def together(cases: Mapping[str, Awaitable[object]]) -> None:
