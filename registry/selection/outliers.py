@@ -93,12 +93,12 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
     """Sum up a peer's calls. ``overdue``: running calls that count as failed."""
     if now_s - window.last_s > REMEMBERED_S and not overdue:
         return Peer()
-    total = window.total(now_s)
+    total, in_a_row = window.total(now_s), window.consecutive + overdue
     calls = total.calls or 1
     return Peer(
-        (total.failures / calls, 1.0 if overdue else window.failed_lately),
-        ((total.failures + total.slow) / calls, 1.0 if overdue else window.bad_lately),
-        window.consecutive + overdue,
+        (total.failures / calls, 1.0 if in_a_row else window.failed_lately),
+        ((total.failures + total.slow) / calls, 1.0 if in_a_row else window.bad_lately),
+        in_a_row,
         total.failures + total.slow,
         is_unreachable=window.consecutive_connect > 0,
         last_s=now_s if overdue else window.last_s,

@@ -12,7 +12,7 @@ than half of the calls counts for no more than all others together.
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from registry.selection.results import OK
 from registry.state.catalog.commands import Counts
@@ -25,35 +25,24 @@ OTHERS = "others"
 # reporter whose calls all fail would reach a failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
 # In the shares of the latest calls, each new call leaves so much of the old value.
-KEPT = 0.75
+_KEPT = 0.75
 # The end of a bucket may be rounded down to just before it.
 _ROUNDING_S = 0.001
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Totals:
-    """Calls in a window. Scaled ones are fractions."""
+    """Calls in a window. Only scaled ones are fractions."""
 
-    calls: float = 0.0
-    failures: float = 0.0
-    slow: float = 0.0
+    calls: float = 0
+    failures: float = 0
+    slow: float = 0
 
-
-class _Sum:
-    __slots__ = ("calls", "failures", "slow")
-
-    def __init__(self, calls: int, failures: int, slow: int) -> None:
-        self.calls = calls
-        self.failures = failures
-        self.slow = slow
-
-    def add(self, other: "_Sum", sign: int) -> None:
-        self.calls += sign * other.calls
-        self.failures += sign * other.failures
-        self.slow += sign * other.slow
-
-    def scaled(self, share: float) -> Totals:
-        return Totals(self.calls * share, self.failures * share, self.slow * share)
+    def add(self, other: "Totals", factor: float) -> None:
+        """Add a multiple of other calls."""
+        self.calls += factor * other.calls
+        self.failures += factor * other.failures
+        self.slow += factor * other.slow
 
 
 class _Bucket:
@@ -63,8 +52,8 @@ class _Bucket:
 
     def __init__(self, number: int) -> None:
         self.number = number
-        self.calls = 0
-        self.by_reporter: dict[str, _Sum] = {}
+        self.calls = 0.0
+        self.by_reporter: dict[str, Totals] = {}
 
 
 class SlidingWindow:
@@ -91,7 +80,7 @@ class SlidingWindow:
         self._window = window
         # Oldest first; hardly more than ``window.buckets``.
         self._buckets: list[_Bucket] = []
-        self._sums: dict[str, _Sum] = {}
+        self._sums: dict[str, Totals] = {}
         # Failures since the last success, over all reporters.
         self.consecutive = 0
         # Failures to connect since the last call that did.
@@ -114,15 +103,15 @@ class SlidingWindow:
         last.calls += 1
         part.calls += 1
         self._sums[reporter].calls += 1
-        self.failed_lately *= KEPT
-        self.bad_lately *= KEPT
+        self.failed_lately *= _KEPT
+        self.bad_lately *= _KEPT
         self.last_s = now_s
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> None:
         """Count one reporter's calls."""
         self._count_in_a_row(counts)
         failures = counts.errors + counts.connect_errors
-        added = _Sum(counts.ok + failures, failures, counts.slow)
+        added = Totals(counts.ok + failures, failures, counts.slow)
         if not added.calls:
             return
         self._expire(now_s)
@@ -131,7 +120,7 @@ class SlidingWindow:
             self.row_began_s, self._row_source = now_s, reporter
         elif failures and reporter != self._row_source:
             self._row_source = None
-        weight = 1 - KEPT**added.calls
+        weight = 1 - _KEPT**added.calls
         failed, slow = failures / added.calls, counts.slow / added.calls
         self.failed_lately += weight * (failed - self.failed_lately)
         self.bad_lately += weight * (failed + slow - self.bad_lately)
@@ -140,20 +129,14 @@ class SlidingWindow:
         bucket = self._bucket(now_s)
         bucket.calls += added.calls
         for sums in (bucket.by_reporter, self._sums):
-            former = sums.get(reporter)
-            if former is None:
-                sums[reporter] = _Sum(added.calls, added.failures, added.slow)
-            else:
-                former.add(added, 1)
+            sums.setdefault(reporter, Totals()).add(added, 1)
 
     def total(self, now_s: float) -> Totals:
         """Return all calls in the window."""
-        calls = failures = slow = 0.0
+        total = Totals()
         for part in self._by_reporter(now_s):
-            calls += part.calls
-            failures += part.failures
-            slow += part.slow
-        return Totals(calls, failures, slow)
+            total.add(part, 1)
+        return total
 
     def fair_total(self, now_s: float) -> Totals:
         """Return the calls with the largest reporter scaled down to all others."""
@@ -164,12 +147,8 @@ class SlidingWindow:
         limit = FAIR_SHARE * (total.calls - largest.calls)
         if limit <= 0 or largest.calls <= limit:
             return total
-        excess = 1 - limit / largest.calls
-        return Totals(
-            total.calls - largest.calls * excess,
-            total.failures - largest.failures * excess,
-            total.slow - largest.slow * excess,
-        )
+        total.add(largest, limit / largest.calls - 1)
+        return total
 
     def is_row_contradicted(self, now_s: float) -> bool:
         """True if the row is from one reporter, and most successes are from others."""
@@ -184,7 +163,7 @@ class SlidingWindow:
         sums = self._sums.items()
         return [r for r, one in sums if one.failures + one.slow >= share * one.calls]
 
-    def _by_reporter(self, now_s: float) -> list["_Sum | Totals"]:
+    def _by_reporter(self, now_s: float) -> list[Totals]:
         self._expire(now_s)
         if self._window.type is WindowType.COUNT:
             return self._within_size()
@@ -258,16 +237,11 @@ class SlidingWindow:
                     del self._sums[reporter]
         del self._buckets[:expired]
 
-    def _within_size(self) -> list[_Sum | Totals]:
+    def _within_size(self) -> list[Totals]:
         """Return each reporter's part of the last ``size`` calls."""
         excess = sum(bucket.calls for bucket in self._buckets) - self._window.size
-        parts: list[_Sum | Totals] = []
-        for reporter, total in self._sums.items():
-            oldest = self._buckets[0].by_reporter.get(reporter)
-            if excess <= 0 or oldest is None:
-                parts.append(total)
-                continue
-            over = oldest.scaled(excess / self._buckets[0].calls)
-            calls, failures = total.calls - over.calls, total.failures - over.failures
-            parts.append(Totals(calls, failures, total.slow - over.slow))
-        return parts
+        parts = {reporter: replace(total) for reporter, total in self._sums.items()}
+        if excess > 0:
+            for reporter, oldest in self._buckets[0].by_reporter.items():
+                parts[reporter].add(oldest, -excess / self._buckets[0].calls)
+        return list(parts.values())

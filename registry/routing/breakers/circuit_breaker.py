@@ -262,10 +262,7 @@ class CircuitBreaker:
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
             if before is CLOSED and now_s >= self._probation_ends_s:
-                window = self._window
-                until_s = window.row_began_s if window.consecutive else now_s
-                closed_s = until_s - self._since_s
-                ejections = ejections_left(ejections, open_ms, closed_s)
+                ejections = ejections_left(ejections, open_ms, now_s - self._since_s)
             open_ms = open_time_ms(settings, ejections, random)
             ejections += 1
         permits = limit_ms = 0

@@ -16,7 +16,6 @@ too, 1 excuses the first trial calls, and keeps the zone listed for ``REMEMBERED
 
 from collections.abc import Callable, Iterator
 from math import inf
-from typing import NamedTuple
 
 from registry.limits.budgets.cache import Cache
 from registry.model import Instance, Registration, Status
@@ -32,9 +31,9 @@ from registry.selection.outliers import (
     peer_of,
 )
 from registry.selection.routes import Split, ordinary_split
-from registry.selection.sliding_window import KEPT, SlidingWindow
+from registry.selection.sliding_window import SlidingWindow
 from registry.state.catalog.commands import Heard, Key
-from registry.state.catalog.policies.policy import Policy, max_ejected
+from registry.state.catalog.policies.policy import Policy, Window, max_ejected
 from registry.state.catalog.policies.subsets import is_in, subsets_of
 from registry.state.catalog.records import key_of
 from registry.state.catalog.views import Catalog
@@ -43,8 +42,10 @@ from registry.state.catalog.views import Catalog
 # again after each ejection would be slow.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
-# The most pairs of an instance and a caller whose latest failures are remembered.
-MAX_PAIRS = 20_000
+# The most pairs of an instance and a caller whose latest calls are remembered, at
+# about 1 kB each.
+MAX_PAIRS = 10_000
+_SMALL = Window(buckets=1)
 # An instance counts as new for this long. A new instance without reports is not used as
 # a peer if it appeared after the suspected instance's first failure.
 NEW_S = 30.0
@@ -55,18 +56,6 @@ _UNTRIED = Peer(bad=(1.0, 1.0))
 
 # An instance, its weight in the traffic split, and its calls if any were reported.
 _Found = tuple[Instance, float, Peer | None]
-
-
-class _Latest(NamedTuple):
-    """The shares among one caller's latest calls to one instance."""
-
-    unreachable: float = 0.0
-    failed: float = 0.0
-    bad: float = 0.0
-    last_s: float = -inf
-
-
-_NONE = _Latest()
 
 
 class PeerFinder:
@@ -86,26 +75,26 @@ class PeerFinder:
         self._found: dict[str, dict[Key, _Found]] = {}
         # By instance, generation, epoch and caller. Replicas stop sending successes
         # after a new registration or a transition, so older failures must not count.
-        self._latest: Cache[tuple[Key, int, int, str], _Latest] = Cache(
+        self._latest: Cache[tuple[Key, int, int, str], SlidingWindow] = Cache(
             MAX_PAIRS, unit_bytes=0
         )
 
     def hear(self, heard: Heard, now_s: float) -> None:
         """Note one caller's calls to an instance."""
-        one, counts = self._catalog.shown(heard.key), heard.counts
-        generation = one.registration.generation if one else 0
-        pair = heard.key, generation, heard.epoch, heard.reporter
-        failed = counts.errors + counts.connect_errors
-        calls, former = counts.ok + failed, self._latest.get(pair, _NONE)
-        if calls and (fails(counts) or former is not _NONE):
-            # Rare failures do not add up, even if their caller reports no successes.
-            kept, is_recent = KEPT**calls, now_s - former.last_s < REPORTED_S
-            bad = (counts.connect_errors, failed, failed + counts.slow)
-            shares = [
-                kept * old * is_recent + (1 - kept) * count / calls
-                for old, count in zip(former[:3], bad, strict=True)
-            ]
-            self._latest.put(pair, _Latest._make((*shares, now_s)), 1)
+        one = self._catalog.shown(heard.key)
+        pair = (
+            heard.key,
+            one.registration.generation if one else 0,
+            heard.epoch,
+            heard.reporter,
+        )
+        latest = self._latest.get(pair)
+        if latest and now_s < latest.last_s + REPORTED_S:
+            latest.add("", heard.counts, now_s)
+        elif latest or fails(heard.counts):
+            # Rare failures must not add up, as some callers report no successes.
+            self._latest.put(pair, latest := SlidingWindow(_SMALL), 1)
+            latest.add("", heard.counts, now_s)
 
     def reset(self) -> None:
         """Clear the cache of peers, so that the next comparison uses current data."""
@@ -150,14 +139,21 @@ class PeerFinder:
     ) -> Peer:
         """Apply rule 1 to a peer's calls. It holds even while the peer is idle."""
         place = key_of(one.registration), one.registration.generation, one.epoch
-        each = [self._latest.get((*place, caller), _NONE) for caller in callers]
-        least = _Latest(*map(min, zip(*each, strict=True)))
-        if least.bad < FAILING_SHARE or now_s - least.last_s > REMEMBERED_S:
+        each = [
+            latest
+            for caller in callers
+            if (latest := self._latest.get((*place, caller)))
+            if latest.bad_lately >= FAILING_SHARE
+            and now_s < latest.last_s + REMEMBERED_S
+        ]
+        if not 0 < len(each) == len(callers):
             return peer
+        has_failed = all(latest.failed_lately >= FAILING_SHARE for latest in each)
         return peer._replace(
-            failed=(1.0, 1.0) if least.failed >= FAILING_SHARE else peer.failed,
+            failed=(1.0, 1.0) if has_failed else peer.failed,
             bad=(1.0, 1.0),
-            is_unreachable=peer.is_unreachable or least.unreachable >= FAILING_SHARE,
+            is_unreachable=peer.is_unreachable
+            or all(latest.consecutive_connect for latest in each),
             last_s=inf,
         )
 

@@ -115,7 +115,8 @@ UNEVEN_HARMLESS = {
     "zone-crowd": replace(_IN_ZONE, calls_per_s=20),
     "one-route": Case(
         _sets(lambda call: _is_broken(call) and not call.instance, status=500),
-        broken_per_s=30,
+        broken_per_s=150,
+        lasts_s=15,
     ),
     "rare-calls": Case(fails, calls_per_s=0.1, lasts_s=600),
     "idle-version": replace(_MOSTLY, policy=_split(100)),
