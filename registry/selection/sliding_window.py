@@ -26,6 +26,8 @@ OTHERS = "others"
 FAIR_SHARE = 0.99
 # In the shares of the latest calls, each new call leaves so much of the old value.
 _KEPT = 0.75
+# Successes from before a row of failures arrive within this time of its beginning.
+LATE_S = 8.0
 # The end of a bucket may be rounded down to just before it.
 _ROUNDING_S = 0.001
 
@@ -109,7 +111,12 @@ class SlidingWindow:
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> None:
         """Count one reporter's calls."""
-        self._count_in_a_row(counts)
+        # Replicas send their successes only when they hear of a row's first failure.
+        if counts.are_old and now_s < self.row_began_s + LATE_S:
+            self.consecutive += counts.trailing
+            self.consecutive_connect += counts.trailing_connect
+        else:
+            self._count_in_a_row(counts)
         failures = counts.errors + counts.connect_errors
         added = Totals(counts.ok + failures, failures, counts.slow)
         if not added.calls:

@@ -99,6 +99,19 @@ async def test_one_of_three_hangs_and_workers_never_give_up(world, processes, pa
     assert world.served[sick] - before <= processes
 
 
+@pytest.mark.parametrize("workers", [(8, 1), (4, 4)])
+@simulated
+async def test_earlier_successes_at_another_replica_excuse_no_hang(world, workers):
+    await world.start(3)
+    for number in workers:
+        world.workers(world.caller(), number, 4 / number)
+    await asyncio.sleep(30)
+    sick = world.processes[0].host
+    world.respond = takes(NEVER_S, lambda call: call.host == sick)
+
+    assert await world.seconds_until(world.ejected, 60) < 60
+
+
 @pytest.mark.parametrize("patience_s", [2, 30, NEVER_S])
 @pytest.mark.parametrize("status", [200, 401])
 @simulated
@@ -199,6 +212,20 @@ async def test_an_incident_does_not_become_usual(world):
     await asyncio.sleep(300)
     assert world.health() == "healthy"
     assert 10_000 < traffic.overdue_ms("shop") < 11_000
+
+
+@simulated
+async def test_one_worker_with_a_tight_timeout_gets_a_hanging_instance_ejected(world):
+    def respond(call):
+        call.takes_s = NEVER_S if call.host == sick else 1.5
+
+    await world.start(2)
+    sick, world.respond = "", respond
+    world.workers(world.caller(2), 1, 0.01)
+    await asyncio.sleep(40)
+    sick = world.processes[0].host
+
+    assert "ejected" in await world.states(60)
 
 
 @simulated

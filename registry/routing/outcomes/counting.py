@@ -113,7 +113,7 @@ class Tally:
         self.connect_errors += counts.connect_errors
         self.expired += counts.expired
 
-    def counts(self) -> Counts:
+    def counts(self, *, are_old: bool = False) -> Counts:
         return Counts(
             self.ok,
             self.errors,
@@ -122,4 +122,5 @@ class Tally:
             self.expired,
             self.trailing,
             self.trailing_connect,
+            are_old and self.ok > 0,
         )

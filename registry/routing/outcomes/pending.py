@@ -43,6 +43,9 @@ PICKS_AT_ONCE = 500
 BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
+# Successes that were reported so long ago end no row of failures at the leader. Those
+# from before an overdue call are that old.
+OLD_S = 4.0
 
 _NEVER_S = -math.inf
 # An alias for speed: looking up an enum member is slow.
@@ -75,6 +78,7 @@ class PendingWindow:
         "_buckets",
         "_failed_s",
         "_failing",
+        "_passed_s",
         "_reporters",
         "_since_failure",
         "epoch",
@@ -91,6 +95,7 @@ class PendingWindow:
         # The time of the last failure, and the number of calls since then.
         self._failed_s = _NEVER_S
         self._since_failure = 0
+        self._passed_s = _NEVER_S
 
     @property
     def tallies(self) -> int:
@@ -124,7 +129,8 @@ class PendingWindow:
         if tally is None:
             tally = bucket.tallies[reporter] = Tally()
             added += 1
-        if counts.ok and self._failing:
+        if counts.ok:
+            self._passed_s = now_s
             self._end_row()
         tally.add(counts)
         if counts.trailing and tally not in self._failing:
@@ -146,6 +152,7 @@ class PendingWindow:
             return False
         tally.ok += 1
         bucket.calls += 1
+        self._passed_s = now_s
         return True
 
     def _end_row(self) -> None:
@@ -191,7 +198,7 @@ class PendingWindow:
         del buckets[:expired]
         return tallies
 
-    def items(self, key: Key) -> tuple[Heard, ...]:
+    def items(self, key: Key, now_s: float) -> tuple[Heard, ...]:
         """Return the items for the log, one for each reporter."""
         sums: dict[str, Tally] = {}
         for bucket in self._buckets:
@@ -200,7 +207,10 @@ class PendingWindow:
         # The leader counts failures in a row in this order, so the reporters whose last
         # calls failed come last.
         ordered = sorted(sums.items(), key=lambda item: item[1].trailing > 0)
-        return tuple([Heard(key, self.epoch, r, t.counts()) for r, t in ordered])
+        are_old = now_s >= self._passed_s + OLD_S
+        return tuple(
+            [Heard(key, self.epoch, r, t.counts(are_old=are_old)) for r, t in ordered]
+        )
 
     def take_out(self) -> list[Bucket]:
         """Remove and return all buckets, to send them."""
@@ -390,7 +400,7 @@ class PendingOutcomes:
             key = next(iter(self._due))
             pending = self._windows[key]
             self._tallies -= pending.expire(now_s)
-            items = pending.items(key)
+            items = pending.items(key, now_s)
             size += len(_encoder.encode(items))
             count = len(batch.items) + len(items)
             is_full = count > ITEMS_AT_ONCE or size > BYTES_AT_ONCE

@@ -370,6 +370,8 @@ class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
     trailing: int = 0
     # Failures to connect since the last call that connected.
     trailing_connect: int = 0
+    # True if the successes are some seconds old. Version 0.6.0 ignores this field.
+    are_old: bool = False
 
 
 class Heard(msgspec.Struct, frozen=True, gc=False, array_like=True):

@@ -147,6 +147,19 @@ UNEVEN_SICK = {
     ),
     "in-turn": Case(_sets(_in_turn, status=500), sick=2, instances=2),
 }
+# One instance hangs, and the caller's timeout or its successes are unusual.
+ODD_HANGS = {
+    "short-timeout": Case(hangs, sick=1, patience_s=0.3),
+    "beside-slow-calls": Case(
+        lambda call: (
+            _sets(_share(0.2), takes_s=lambda _: 1.7) if call.instance else hangs
+        )(call),
+        too_slow_s=1.9,
+    ),
+    "long-timeout": Case(
+        hangs, sick=1, patience_s=60, has_registry=False, lasts_s=900, calls_per_s=2
+    ),
+}
 CALLERS = {
     "busy": {},
     "timeouts": {"gives_up": False},
@@ -183,6 +196,8 @@ def _all():
             if kind != "timeouts":
                 yield f"{name} {kind} uneven", replace(case, **callers)
         yield f"three-of-four {kind}", Case(fails, sick=3, instances=4, **callers)
+    for name, case in ODD_HANGS.items():
+        yield f"{name} few odd", replace(case, callers=5)
 
 
 CASES = dict(_all())

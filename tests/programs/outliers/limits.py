@@ -26,6 +26,8 @@ MAX_EJECTED_PCT, BACK_WITHIN_S = 2.0, 20.0
 MAX_UNEVEN_PCT = {"busy": 10, "picks": 10, "quiet": 20}
 # An idle peer's failures count for 20 errors in a row and 8 s, or for five minutes.
 MAX_UNEVEN_PCT |= {"idle-peer": 20, "idle-for-long": 30}
+# The same for five callers, if one of five instances hangs.
+MAX_ODD_PCT = 4
 # The bad calls of one busy caller, in percent, if one of five instances is sick.
 MAX_BAD_PCT = {
     "rr": {"hangs": 2.5, "500": 2.5},
@@ -54,7 +56,7 @@ def limit_of(name):
         return Limit(
             "% ejected", times * MAX_EJECTED_PCT, lambda *a: run(*a).ejected_pct
         )
-    most = inf
+    most = MAX_ODD_PCT if "odd" in rest else inf
     if trouble in UNEVEN_SICK:
         most = MAX_UNEVEN_PCT.get(trouble, MAX_UNEVEN_PCT[callers])
     elif callers in ("busy", "timeouts") and rest[-1] in ("of-5", "alone"):

@@ -83,7 +83,7 @@ class ReportApi(Endpoints):
             body = await context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
         client = client_of(request)
         add_traffic = None if client is None else self._traffic_of(client)
-        reporter = reporter_of(request.remote)
+        reporter = reporter_of(request.remote, client[0] or client[1] if client else "")
         # An object in one line means the same in JSON and in NDJSON.
         line = body.rstrip(b"\r\n")
         is_single = (

@@ -342,9 +342,9 @@ def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Rep
 
 
 @lru_cache(MAX_REMEMBERED)
-def reporter_of(remote: str | None) -> str:
-    """Return the name of a reporter: its address.
+def reporter_of(remote: str | None, name: str = "") -> str:
+    """Return the name of a reporter: its address, and its name as a caller.
 
     The address is that of the connection, because a header could contain any.
     """
-    return canonical_host(remote) if remote else UNKNOWN_REPORTER
+    return f"{canonical_host(remote) if remote else UNKNOWN_REPORTER} {name}".rstrip()

@@ -127,7 +127,9 @@ class LogSums:
     def _report(self, envoy: Envoy, report: Report) -> None:
         context, (said, token, address) = self._context, envoy
         add = None if said is None else context.traffic_of((said, token, address))
-        context.reports.report([report], reporter=address, add_traffic=add)
+        context.reports.report(
+            [report], reporter=f"{address} {said or token}".rstrip(), add_traffic=add
+        )
 
 
 def _ends_well(calls: list[LoggedCall]) -> bool:

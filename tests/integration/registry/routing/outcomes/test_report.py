@@ -66,7 +66,7 @@ async def running(
     context = context_of(
         cases,
         reports=world.reports,
-        traffic=traffic or Mock(),
+        traffic=traffic or Mock(overdue_ms=lambda _: 0),
         discovery=Discovery(consensus=world.consensus, machine=world.machine),
         request_deadline_s=0.2,
         body_within_s=body_within_s,
@@ -85,10 +85,11 @@ async def running(
 
 
 async def test_calls_count_as_traffic_of_their_caller() -> None:
-    traffic, sums = Mock(), MANY | {"sample_ms": [7]}
+    traffic, sums = Mock(overdue_ms=lambda _: 10_030), MANY | {"sample_ms": [7]}
     async with running(traffic=traffic) as surface:
         for caller in ("shop", "-"):
-            await surface.post([sums], headers={"X-Registry-Caller": caller})
+            answer = await surface.post([sums], headers={"X-Registry-Caller": caller})
+            assert answer.json["overdue_ms"] == {"web": 10_030}
 
     traffic.add.assert_called_once_with(
         "web",
@@ -100,6 +101,10 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
         given_up=0,
         hung=0,
         timeouts=0,
+        overdue=0,
+        waiting=0,
+        longest_ms=0,
+        results={"5xx": 1},
     )
 
 

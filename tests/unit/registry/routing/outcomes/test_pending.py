@@ -21,7 +21,7 @@ CALLS = Window(type=WindowType.COUNT, size=100, buckets=10)
 
 
 def _sum(pending: PendingWindow) -> Counts:
-    (item,) = pending.items(KEY)
+    (item,) = pending.items(KEY, 0)
     return item.counts
 
 
@@ -34,7 +34,7 @@ def test_calls_outside_a_time_window_are_dropped() -> None:
 
     assert _sum(pending) == Counts(ok=10, errors=1, trailing=1)
     pending.expire(40.0)
-    assert pending.items(KEY) == ()
+    assert pending.items(KEY, 0) == ()
 
 
 def test_a_count_window_keeps_old_calls() -> None:
@@ -55,7 +55,7 @@ def test_each_reporter_has_its_own_counts() -> None:
     pending.add(BOB, ERROR, 1.0)
     pending.add(ANN, OK, 5.0)
 
-    assert pending.items(KEY) == (
+    assert pending.items(KEY, 0) == (
         Heard(KEY, 7, ANN, Counts(ok=2)),
         Heard(KEY, 7, BOB, Counts(errors=1)),
     )
@@ -67,7 +67,7 @@ def test_a_success_of_any_reporter_ends_the_row_of_failures() -> None:
     pending.add(ANN, OK, 1.1)
     pending.add(BOB, ERROR, 1.2)
 
-    ann, bob = pending.items(KEY)
+    ann, bob = pending.items(KEY, 0)
     assert (ann.reporter, ann.counts) == (ANN, Counts(ok=1))
     assert (bob.reporter, bob.counts) == (BOB, Counts(errors=2, trailing=1))
 
@@ -77,7 +77,7 @@ def test_reporters_beyond_the_bound_are_counted_together() -> None:
     for number in range(100):
         pending.add(f"10.1.0.{number}", OK, 1.0)
 
-    items = {item.reporter: item.counts.ok for item in pending.items(KEY)}
+    items = {item.reporter: item.counts.ok for item in pending.items(KEY, 0)}
     assert len(items) == MAX_REPORTERS + 1
     assert items[OTHERS] == 100 - MAX_REPORTERS
     assert pending.tallies == MAX_REPORTERS + 1
@@ -89,7 +89,7 @@ def test_a_reporter_outside_the_window_frees_its_place() -> None:
         pending.add(f"10.1.0.{number}", OK, 1.0)
     pending.add("10.9.9.9", OK, 20.0)
 
-    assert [item.reporter for item in pending.items(KEY)] == ["10.9.9.9"]
+    assert [item.reporter for item in pending.items(KEY, 0)] == ["10.9.9.9"]
 
 
 @pytest.mark.parametrize("window", [TIME, CALLS])
@@ -128,7 +128,7 @@ def test_returned_buckets_are_merged(window: Window) -> None:
         pending.give_back(taken)
         most = max(most, pending.tallies)
 
-    told = [item.counts for item in pending.items(KEY)]
+    told = [item.counts for item in pending.items(KEY, 0)]
     assert sum(c.ok for c in told) == 1
     assert sum(c.errors for c in told) == 199
     assert most <= 10 * (MAX_REPORTERS + 1)
