@@ -523,6 +523,7 @@ BOUNDS = {
     "states: routed services": f"{reach.MAX_KEPT:,}",
     "failing addresses": f"{limits.MAX_SETBACKS:,}",
     "services with failing calls": f"{limits.MAX_SETBACKS:,}",
+    "services whose usual latency": f"{limits.MAX_SETBACKS:,}",
     "dependencies whose onset": f"{onsets.MAX_ONSETS:,} each",
     "dependencies whose calls are compared": f"{limits.MAX_DEPENDENCIES:,}",
     "services that the search for a likely": f"{likely_causes.MAX_VISITED}",
