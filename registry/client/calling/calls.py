@@ -105,7 +105,9 @@ class Call(CallState):
     # is set only for a first try, and only if the service has several versions.
     is_first, key_hash = True, 0
     # ``was_compared``: it was counted as given up in its version's statistics.
-    was_compared = was_late = False
+    # ``was_hung``: it was reported as hung, as the registry did not say when it is
+    # overdue. That may be an older replica, which knows no overdue calls.
+    was_compared = was_hung = was_late = False
     # Called again and again on the client's loop while the call is late.
     on_late: Callable[[], None] | None = None
 
@@ -296,9 +298,9 @@ class Calls:
         name = name_of(call.instance)
         count = partial(self._reporter.count, call.service, name, key=call.key)
         if not call.is_overdue and call.view.hangs(call, limit_s):
-            call.is_overdue = True
+            call.is_overdue, call.was_hung = True, not limit_s
             self.abandoned[HUNG] += 1
-            count(OVERDUE)
+            count(HUNG if call.was_hung else OVERDUE)
         if not limit_s:
             count(UNJUDGED)
         elif call.is_overdue and waited_s >= limit_s:
@@ -513,9 +515,8 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            # Breakers have counted an overdue call, unless the registry is too old.
-            is_excused=call.is_excused
-            or (call.is_overdue and view.name in self._reporter.overdue_s),
+            # Breakers have counted an overdue call already.
+            is_excused=call.is_excused or (call.is_overdue and not call.was_hung),
             key=call.key,
             status=status,
         )
@@ -580,7 +581,7 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
     The report carries no HTTP status, so the outcome alone must tell the registry
     whether the call has failed.
     """
-    if meaning == "given_up":
+    if meaning == "given_up" and not call.was_hung:
         return HUNG if call.has_hung else GIVEN_UP
     if meaning != "failed":
         return SUCCESS if meaning == "client_error" else CANCELLED

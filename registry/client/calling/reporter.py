@@ -131,7 +131,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     overdue: int = 0
     waiting: int = 0
     longest_ms: int = 0
-    error_status: int = 0
+    failed_with: int = 0
     excused: int = 0
     # The hash of the routing key if all these calls had the same key; otherwise 0.
     key_hash: int = 0
@@ -154,7 +154,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
         self.hung_timeouts += other.hung_timeouts
         self.overdue += other.overdue
         self.excused += other.excused
-        self.error_status = other.error_status or self.error_status
+        self.failed_with = other.failed_with or self.failed_with
 
 
 class _Response(msgspec.Struct):
@@ -298,7 +298,7 @@ class Tally:
         entry.since.hung_timeouts += outcome == HUNG_TIMEOUT
         entry.since.excused += is_excused
         if FIRST_ERROR_STATUS <= status < 600:
-            entry.since.error_status = status
+            entry.since.failed_with = status
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))

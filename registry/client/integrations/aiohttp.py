@@ -8,7 +8,6 @@ An aiohttp session accepts only http URLs, so this class wraps one.
 """
 
 import errno
-import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -218,7 +217,6 @@ class ServiceSession:
         async with attempts:
             while True:
                 call = attempts.call
-                call.sent_s = math.inf
                 there = target.at(call.instance)
                 headers = given.copy()
                 own = headers.get("Cookie") or self._session.headers.get("Cookie") or ""

@@ -6,6 +6,7 @@ host name that stands for the service.
 """
 
 import re
+import time
 from contextvars import ContextVar
 from http import HTTPStatus
 from types import SimpleNamespace
@@ -131,6 +132,7 @@ async def _on_queued(*_: object) -> None:
 async def _on_queue_end(*_: object) -> None:
     if hop := HOP.get():
         hop.is_queued = hop.call.waits_for_caller = False
+        hop.call.sent_s = time.monotonic()
 
 
 TRACE = aiohttp.TraceConfig()

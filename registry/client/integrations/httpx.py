@@ -10,9 +10,10 @@ instance is picked for each request, and the outcome is reported.
 
 import math
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Unpack
 
 import httpx
@@ -57,6 +58,8 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
+                if isinstance(self._transport, httpx.AsyncHTTPTransport):
+                    _watch_pool(there, call, _note_sent_async)
                 try:
                     response = await self._transport.handle_async_request(there)
                 except httpx.TransportError as error:
@@ -103,6 +106,8 @@ class RegistryTransport(httpx.BaseTransport):
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
+                if isinstance(self._transport, httpx.HTTPTransport):
+                    _watch_pool(there, call, _note_sent)
                 try:
                     response = self._transport.handle_request(there)
                 except httpx.TransportError as error:
@@ -251,12 +256,7 @@ def _addressed(
         timeout[step] = attempts.limited_s(attempts.answer_s(timeout.get(step)))
     timeout["connect"] = attempts.limited_s(attempts.connect_s)
     stream = request.stream
-    if (timeout.get("pool") or math.inf) >= MIN_OVERDUE_S:
-        call.sent_s = math.inf  # The upload tells when it has a connection.
-    is_short = (
-        isinstance(stream, httpx.ByteStream) and sum(map(len, stream)) <= PIECE_BYTES
-    )
-    if call.sent_s or not is_short:
+    if not isinstance(stream, httpx.ByteStream) or sum(map(len, stream)) > PIECE_BYTES:
         stream = _Upload(stream, call)
     return httpx.Request(
         request.method,
@@ -265,6 +265,21 @@ def _addressed(
         stream=stream,
         extensions={**request.extensions, "timeout": timeout},
     )
+
+
+def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
+    """Tell the call when it has a connection, if it may wait long for a free one."""
+    is_long = (request.extensions["timeout"].get("pool") or math.inf) >= MIN_OVERDUE_S
+    if is_long and "trace" not in request.extensions:
+        call.sent_s, request.extensions["trace"] = math.inf, partial(note, call)
+
+
+def _note_sent(call: Call, *_: object) -> None:
+    call.sent_s = min(call.sent_s, time.monotonic())
+
+
+async def _note_sent_async(call: Call, *_: object) -> None:
+    _note_sent(call)
 
 
 def _has_own_host(headers: httpx.Headers, service: str) -> bool:

@@ -148,12 +148,18 @@ class Avoidance:
         return awaited | {key: one.is_proven for key, one in found.items()}
 
     def awaits_trial(self, key: str) -> bool:
-        """True if a trial call to this registration still waits for its response."""
+        """True if a trial call to this registration still waits for its response.
+
+        If the shared breaker has closed and stays so, other trial calls have passed.
+        """
         call = self._trials.get(key)
-        entry = call and not call.outcome and self._entries.get(call.instance.address)
-        return bool(
-            call and entry and entry.instance.service_id == call.instance.service_id
+        entry = call and self._entries.get(call.instance.address)
+        if not (call and entry) or call.outcome:
+            return False
+        is_settled = (
+            call.is_trial and entry.breaker not in CUT_OFF and call.took_s > HANGS_S
         )
+        return entry.instance.service_id == call.instance.service_id and not is_settled
 
     def begins_row(self, key: str) -> bool:
         """True if the instance has just failed for the second time in a row.

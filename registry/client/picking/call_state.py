@@ -38,8 +38,8 @@ class CallState:
     # True for a trial call. Its instance is ejected by the circuit breaker, and
     # therefore not listed.
     is_trial = False
-    # When the request left the caller's own pool of connections; infinite until then.
-    # It stays 0 if the HTTP library has no such pool, or does not wait long for it.
+    # When the request left the caller's own pool of connections, if it may have waited
+    # there. It may be infinite until then.
     sent_s = 0.0
     answered_s = 0.0
     # True once the call has been reported as overdue.
@@ -92,7 +92,7 @@ class CallState:
 
         Otherwise a long upload would make the instance look slow.
         """
-        now_s, self.sent_s = time.monotonic(), 0.0
+        now_s = time.monotonic()
         if self.waits_for_caller:
             self.has_paused |= now_s - self._paused_s >= LONG_PAUSE_S
             self.waits_for_caller = False

@@ -3,7 +3,6 @@
 aiohttp's traces show neither the end of a write, nor a wait for more of a body.
 """
 
-import time
 from copy import copy
 from functools import lru_cache, partial
 from typing import Any, cast
@@ -32,8 +31,7 @@ def _watched_requests(base: Any) -> Any:
 
     class Request(base):  # type: ignore[misc]
         async def send(self, conn: Any) -> Any:
-            if hop := HOP.get():
-                hop.call.sent_s = time.monotonic()
+            hop = HOP.get()
             if hop and (limit_s := hop.call.timeout_s) and hop.is_here(self.url):
                 text = f"no response within {limit_s:g} s, the policy's timeout_ms"
                 error = aiohttp.SocketTimeoutError(text)

@@ -17,7 +17,7 @@ from registry.wire.states import HealthState, ProblemCode
 _RESTARTED = (
     "; the program ended without deregistering, and another registration took its place"
 )
-_HANG = ": they hang until their callers give up, or forever without a timeout"
+_HANG = ": they hang until their callers give up"
 
 
 def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:

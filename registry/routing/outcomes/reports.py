@@ -140,7 +140,7 @@ class Report:
     # The longest wait of a call that has ended.
     longest_ms: float = 0.0
     # The status of one of the ``error`` calls.
-    error_status: int = 0
+    failed_with: int = 0
     # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
     excused: int = 0
     # The calls ended within this time before the report; 0: just now.
@@ -169,7 +169,7 @@ class Report:
         """The calls by their result, provided that they have failed."""
         if self.instance == NO_INSTANCE:
             return {"no_instance": self.error or 1}
-        status = self.status or self.error_status
+        status = self.status or self.failed_with
         if self.outcome:
             return {_RESULTS.get(self.outcome) or str(status or "5xx"): 1}
         found = {

@@ -181,6 +181,7 @@ class TrafficMeter(Listener):
         naming = Naming(context.catalog)
         spreader = Spreader(self._lane, self._sleep, RESTS_S)
         tokens: set[DependencyKey] = set()
+        has_sources = context.catalog.rules.overdue_calls
         async for part in spreader.steps(list(pending)):
             for service, client in part:
                 counts = pending.pop((service, client))  # Freeing them takes time, too.
@@ -189,7 +190,7 @@ class TrafficMeter(Listener):
                 key = naming.key(service, client, is_direct=True)
                 # One address apart from the rest shows if only one caller is broken.
                 source = 0
-                if key[1] == TOKEN and key not in tokens:
+                if has_sources and key[1] == TOKEN and key not in tokens:
                     tokens.add(key)
                     source = crc32(client[2].encode())
                 if (key, source) in self._unsent or len(
@@ -268,8 +269,8 @@ class TrafficMeter(Listener):
             if name not in self._errors and name not in failing.streaks:
                 continue
             if catalog.counts(name)[1] and not is_replaced(catalog, name):
-                callers, usual = self._by_source(name), self.usual.of(name)
-                failing.add(command.at_ms, counts, callers, usual)
+                usual = self.usual.of(name) if catalog.rules.overdue_calls else None
+                failing.add(command.at_ms, counts, self._by_source(name), usual)
             else:  # These errors must not count against the service once it is back.
                 failing.streaks.pop(name, None)
 

@@ -757,7 +757,7 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
-    # Version 0.6.0 ignores the other fields. The next three are 0 before schema 15.
+    # Version 0.6.0 ignores the other fields. Only ``results`` is set before schema 15.
     # ``overdue`` calls have not ended, so they are not among ``calls``. ``waiting``
     # counts them again every few seconds.
     overdue: int = 0

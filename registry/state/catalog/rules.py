@@ -245,7 +245,8 @@ class SchemaOf:
 
     # A registration records its pod, and ends those of other pods at its address.
     pod_addresses = _Rule(15, "a dead pod's instance leaves when its address is reused")
-    # Traffic counts have the calls that still wait, and may have no other calls.
+    # Traffic counts have the calls that still wait, and may have no other calls. They
+    # tell apart the callers of a token. A few successes hide no hang.
     overdue_calls = _Gate(15, "calls that hang are noticed without a timeout")
     # The times of the latest backups are recorded.
     backup_times = _Gate(15, "the doctor notices when regular backups stop")

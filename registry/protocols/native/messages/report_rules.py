@@ -189,8 +189,9 @@ _MANY_CALLS: Table = (
     ),
     Field("waiting", _COUNT, "All overdue calls that still wait; send it every 5 s"),
     Field("longest_ms", _LATENCY, "The longest wait of a call that has ended"),
+    # Version 0.6.0 would take a name with "status" for a typo, and warn.
     Field(
-        "error_status",
+        "failed_with",
         integer(MIN_STATUS, MAX_STATUS),
         "The HTTP status of one of those in `error`",
         unset=_EMPTY,

@@ -162,7 +162,7 @@ def _sum(calls: list[LoggedCall]) -> Report:
         error=errors,
         unanswered=errors - sum(not call.is_clients_fault for call in with_5xx),
         excused=sum(call.is_excused for call in failed),
-        error_status=failed[-1].status if failed else 0,
+        failed_with=failed[-1].status if failed else 0,
         timeout=outcomes["timeout"],
         connect_error=outcomes["connect_error"],
         sample_ms=tuple(call.latency_ms for call in sample),

@@ -221,6 +221,44 @@ async def test_instance_is_avoided_wherever_it_hangs(kind, place):
     assert "ok" not in bed.reported
 
 
+@pytest.mark.parametrize("kind", ["aiohttp", "httpx"])
+async def test_call_that_waits_for_the_callers_own_pool_is_not_overdue(kind):
+    arrived = []
+
+    async def talk(reader, _writer):
+        arrived.append(await reader.read(1))
+        await reader.read()
+
+    async with calling("aiohttp", raw_instance(talk)) as bed, AsyncExitStack() as stack:
+        if kind == "httpx":
+            limits = httpx.Limits(max_connections=1)
+            inner = httpx.AsyncHTTPTransport(verify=NO_AUTHORITIES, limits=limits)
+            transport = AsyncRegistryTransport(bed.proxy.client, inner)
+            client = httpx.AsyncClient(transport=transport, timeout=None)
+        else:
+            inner = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=1))
+            client = ServiceSession(
+                bed.proxy.client, await stack.enter_async_context(inner)
+            )
+        await stack.enter_async_context(client)
+
+        async def call():
+            send = client.stream if kind == "httpx" else client.request
+            async with send("GET", "registry://shop/", headers={"To": SICK}):
+                pass
+
+        tasks = [asyncio.create_task(call()) for _ in range(4)]
+        await until(lambda: len(running(bed)) == 4 and arrived)
+        for one in running(bed):
+            one.began_s, one.sent_s = one.began_s - 60, one.sent_s - 60
+        found = [one.view.hangs(one, 10) for one in running(bed)]
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+
+    assert found.count(True) == 1
+
+
 @each_caller
 async def test_hanging_body_counts_although_its_caller_still_waits(kind):
     goes_on = asyncio.Event()
@@ -242,7 +280,7 @@ async def test_hanging_body_counts_although_its_caller_still_waits(kind):
         goes_on.set()
         await task
 
-    assert bed.reported == {"overdue": 1, "ok": 1}
+    assert bed.reported == {"hung": 1, "ok": 1}
     assert bed.calls.abandoned == {"hung": 1, "given_up": 0}
 
 

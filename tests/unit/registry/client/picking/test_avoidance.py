@@ -124,7 +124,7 @@ def test_no_call_follows_a_trial_call_that_still_waits():
     assert not caller.avoided()
 
 
-def test_a_trial_call_of_the_shared_breaker_is_awaited_too():
+def test_a_trial_call_of_the_shared_breaker_is_awaited_until_others_have_passed():
     caller = Caller()
     caller.update(a=BreakerState.HALF_OPEN)
     trial = CallState(caller.instances["a"])
@@ -133,6 +133,8 @@ def test_a_trial_call_of_the_shared_breaker_is_awaited_too():
     caller.update()
     assert caller.avoidance.changes_s <= caller.now_s
     assert caller.avoided() == {"a": True}
+    trial.began_s -= 60
+    assert not caller.avoided()
 
 
 def test_a_new_registration_does_not_wait_for_the_trial_call_of_the_last():

@@ -115,8 +115,8 @@ def test_calls_without_a_response_are_told_apart(fields, given_up, hung, timeout
     [
         ({"outcome": "success", "status": 503}, {"503": 1}),
         ({"outcome": "connect_error"}, {"refused": 1}),
-        ({"error": 3, "unanswered": 1, "error_status": 502}, {"502": 2, "reset": 1}),
-        ({"error": 2, "unanswered": 2, "error_status": 404}, {"404": 2}),
+        ({"error": 3, "unanswered": 1, "failed_with": 502}, {"502": 2, "reset": 1}),
+        ({"error": 2, "unanswered": 2, "failed_with": 404}, {"404": 2}),
         ({"error": 2, "timeout": 1}, {"5xx": 2, "timeout": 1}),
         ({"error": 5, "instance": "(none)"}, {"no_instance": 5}),
         ({"ok": 1}, None),
