@@ -234,8 +234,11 @@ def _mostly_fails(
     if lead is Lead.INHERITED and every.calls > every.failures:
         return False
     if one.kind in _ROWS:
-        return now_s >= window.row_began_s + REPORTED_S
-    return one.kind is _Threshold.FAILURE_RATE and _exceeds(one, 0.5)
+        # A short burst does not outweigh the successes before it.
+        until_s = now_s if 2 * every.failures > every.calls else window.last_s
+        return until_s >= window.row_began_s + REPORTED_S
+    is_known = now_s - window.first_s >= REPORTED_S
+    return one.kind is _Threshold.FAILURE_RATE and is_known and _exceeds(one, 0.5)
 
 
 def _usual(shares: Sequence[tuple[float, float]]) -> float:

@@ -132,7 +132,8 @@ class ServiceHealth(Struct, omit_defaults=True):
     `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
     these. `retired` of the `listed` instances do not count for `expected`, as their
     version is rolled back or retired. `slow` does not change `health`. A call is
-    overdue after `overdue_ms`, if that is known.
+    overdue after `overdue_ms`, if that is known. About `overdue_calls` such calls still
+    wait, while none succeeds.
     """
 
     service_name: Essential[str]
@@ -162,6 +163,7 @@ class ServiceHealth(Struct, omit_defaults=True):
     likely_cause: LikelyCause | None = None
     slow: Slowness | None = None
     overdue_ms: int = 0
+    overdue_calls: int = 0
 
     @property
     def others(self) -> int:

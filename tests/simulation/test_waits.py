@@ -55,6 +55,9 @@ async def test_all_hang_and_workers_never_give_up(world, instances, processes):
     assert (
         await world.seconds_until(lambda: world.health() == "down", WITHIN_S) < WITHIN_S
     )
+    assert world.replicas.each[0].traffic.overdue_calls("shop") == pytest.approx(
+        8, abs=1
+    )
     assert await world.states(600) - {"ejected"} == {"down"}
 
     world.respond = lambda _: None
@@ -212,6 +215,29 @@ async def test_an_incident_does_not_become_usual(world):
     await asyncio.sleep(300)
     assert world.health() == "healthy"
     assert 10_000 < traffic.overdue_ms("shop") < 11_000
+
+
+@simulated
+async def test_a_hang_at_the_very_start_does_not_become_usual(world):
+    await world.start(3)
+    world.respond = takes(290)
+    await eight_workers(world, pause_s=2)
+    world.respond = lambda _: None
+    await asyncio.sleep(260 + 150)
+    world.respond = takes(NEVER_S)
+
+    assert "down" in await world.states(WITHIN_S)
+
+
+@simulated
+async def test_calls_that_may_wait_make_no_service_slow(world):
+    await world.start(3)
+    await eight_workers(world)
+    world.respond = takes(5)
+    assert "slow" in await world.states(150)
+
+    await world.set_policy({"may_wait_ms": 5_000})
+    assert await world.states(10) == {"healthy"}
 
 
 @simulated

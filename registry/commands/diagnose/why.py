@@ -169,6 +169,8 @@ def _calls_text(state: ServiceHealth) -> str:
             f"{100 * calls.error_ratio:.3g}% errors",
         ]
         parts += [f"p95 {latency_text(calls.p95_ms)}"] if calls.p95_ms else []
+    if state.overdue_calls:
+        parts.append(f"about {state.overdue_calls} overdue and still waiting")
     overdue = f"; a call is overdue after {latency_text(state.overdue_ms)}"
     return ", ".join(parts) + overdue * bool(state.overdue_ms)
 

@@ -100,6 +100,7 @@ class States:
             likely_cause=self._causes.of(verdict, self._sees),
             slow=verdict.slow,
             overdue_ms=self._versions.traffic.overdue_ms(name),
+            overdue_calls=self._versions.traffic.overdue_calls(name),
         )
 
     def _problem(self, problem: Problem, verdict: ServiceVerdict) -> ServiceProblem:

@@ -235,19 +235,23 @@ class LikelyCauses:
         failing = [k for k in keys if k not in working and traffic.failed_calls(k)]
         others = traffic.failed(service, working)
         expected = 0 if calls.are_slow else calls.share * others.total
-        is_clear = expected >= MIN_BAD and others.bad <= PART_SHARE * expected
+        is_clear = expected >= MIN_ERRORS and others.bad <= PART_SHARE * expected
         return is_clear and len(working) >= len(failing)
 
     def _bad_version(self, service: str, onset_ms: int) -> str:
-        """Return a worse or new version with nearly all errors; empty if none is."""
+        """Return a worse, new or minor version with nearly all errors, if any."""
         suspects = [version for version, _ in self._versions.comparisons.worse(service)]
         suspects.append(new_version(self._catalog, service, onset_ms))
-        errors = {
-            version: sum([one.counts.errors + one.counts.given_up for one in rounds])
-            for version, rounds in self._versions.last_minute.of_versions(
-                service
-            ).items()
+        every = self._versions.last_minute.of_versions(service).items()
+        calls = {
+            name: sum([one.counts.calls for one in rounds]) for name, rounds in every
         }
+        errors = {
+            name: sum([one.counts.errors + one.counts.given_up for one in rounds])
+            for name, rounds in every
+        }
+        half = sum(calls.values()) / 2
+        suspects += [n for n in calls if calls[n] <= half and errors[n] >= MIN_ERRORS]
         least = VERSION_SHARE * sum(errors.values())
         return next((one for one in suspects if errors.get(one, 0) >= least), "")
 

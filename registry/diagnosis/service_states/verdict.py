@@ -28,6 +28,7 @@ from registry.discovery.reach import Gap, is_replaced, reach_of
 from registry.model import Instance, LockEnd, ServiceName, Status
 from registry.routing.canaries.versions import Versions
 from registry.routing.traffic.failing_calls import FailingCalls
+from registry.routing.traffic.latencies import BUCKET_FACTOR
 from registry.routing.traffic.meter import Calls
 from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.causes.cause_texts import LEAD_ENDED
@@ -159,7 +160,8 @@ def verdict_of(
     calls, failing = versions.traffic.failed(name), versions.traffic.failing
     found = _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing)
     slow = versions.slowdowns.of(name) if found.state is ServiceState.UP else None
-    return replace(found, slow=slow) if slow else found
+    may_wait_ms = catalog.policies.in_force(name).may_wait_ms * BUCKET_FACTOR
+    return replace(found, slow=slow) if slow and slow.p95_ms > may_wait_ms else found
 
 
 def is_plain(catalog: Catalog, service: StoredService) -> bool:

@@ -103,13 +103,16 @@ class FailingCalls:
         is_stuck = self.stuck(service, now_ms) >= MIN_STUCK
         return self.waits[service].since_ms if is_stuck else 0
 
-    def stuck(self, service: str, now_ms: int) -> int:
-        """Return how many calls are stuck, on average since the last success."""
+    def stuck(self, service: str, now_ms: int, least_ms: int = STUCK_MS) -> int:
+        """Return how many overdue calls wait, on average since the last success.
+
+        It is 0 until they have been overdue for ``least_ms``.
+        """
         wait = self.waits.get(service)
         if wait is None or _is_over(wait, now_ms):
             return 0
         span_ms = wait.waited_ms - wait.since_ms
-        return round(wait.total_ms / span_ms) if span_ms >= STUCK_MS else 0
+        return round(wait.total_ms / span_ms) if span_ms >= least_ms else 0
 
     def follow_waits(self, at_ms: int, counts: CallCounts, *, has_worked: bool) -> None:
         """Take one caller's round. ``has_worked``: any success of the service is known.
@@ -127,7 +130,10 @@ class FailingCalls:
                 del self.waits[service]
                 wait = None
         if counts.overdue or (counts.waiting and not has_worked):
-            self.waits.put(service, wait := wait or _Wait(at_ms, at_ms, at_ms))
+            self.waits.put(
+                service,
+                wait := wait or _Wait(at_ms - counts.span_ms // 2, at_ms, at_ms),
+            )
             wait.overdue_ms = at_ms
         if wait and counts.waiting:
             self.waits.move_to_end(service)

@@ -341,6 +341,10 @@ class TrafficMeter(Listener):
         """Add up the last minute's calls of a service, or of some of its callers."""
         return _total(self._found(service, keys))
 
+    def overdue_calls(self, service: str) -> int:
+        """Return about how many overdue calls still wait, while none succeeds."""
+        return self.failing.stuck(service, self._clock.wall_ms(), COMPLETE_MS)
+
     def overdue_ms(self, service: str) -> int:
         """Return after how long a call of this service is overdue; 0 if unknown."""
         catalog = self._context.catalog

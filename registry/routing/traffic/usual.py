@@ -111,5 +111,4 @@ class UsualCalls:
             return None
         waits = sorted([ms for at, ms in one.waits if now_ms - at < WAITS_KEPT_MS])
         found = [percentile_ms(one.latencies, 0.95) or 0.0, *one.periods[-3:-2]]
-        found += waits[-RECURRENCES : 1 - RECURRENCES]
-        return max(*found, one.usual.p95_ms if one.usual else 0.0)
+        return max([*found, *waits[-RECURRENCES : 1 - RECURRENCES]])

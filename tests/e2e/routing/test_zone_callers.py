@@ -26,11 +26,12 @@ async def in_two_zones(service):
 
 async def broken_caller(service):
     async def is_back():
-        return far.calls and not await service.ejected()
+        return was_ejected and not await service.ejected()
 
-    *_, far = await in_two_zones(service)
+    await in_two_zones(service)
     service.all_become(Behaviour(500, path="/bad"))
-    async with service.called(5, "/bad"):
+    async with service.called(5, "/bad"), service.called(2, by=service.other_caller):
+        was_ejected = await service.until(service.ejected)
         await service.until(is_back)
         for _ in range(STAYS_S):
             assert not await service.ejected()
@@ -54,10 +55,12 @@ async def test_a_zone_stays_ejected_only_if_its_calls_succeed_elsewhere(tmp_path
         library = ServiceSession(await site.client("library"), session, zone="a")
         in_zone = ("env", "SERVICE_REGISTRY_PROXY_ZONE=a", *REGISTRY)
         callers = {"library": Caller(library), "proxy": site.proxy(program=in_zone)}
+        # It has the same address as the others.
+        far = Caller(ServiceSession(await site.client("far"), session, zone="b"))
         cases = {"caller": broken_caller, "zone": broken_zone}
         await together(
             {
-                f"{way}-{name}": case(Service(site, f"{way}-{name}", caller))
+                f"{way}-{name}": case(Service(site, f"{way}-{name}", caller, far))
                 for way, caller in callers.items()
                 for name, case in cases.items()
             }

@@ -100,9 +100,10 @@ def test_a_row_needs_a_second_source_while_others_succeed():
 
 
 def test_an_elected_leader_is_judged_only_when_its_successes_are_known():
-    failing = window_of("xxxxx")
+    failing, bursty = window_of("xxxxx"), window_of(WELL + "xxxxx")
     assert not reason_to_eject(USUAL, failing, 1.0, lead=Lead.OWN)
     assert reason_to_eject(USUAL, failing, REPORTED_S, lead=Lead.OWN)
+    assert not reason_to_eject(USUAL, bursty, REPORTED_S, lead=Lead.OWN)
 
 
 @pytest.mark.parametrize(
