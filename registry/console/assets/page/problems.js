@@ -38,7 +38,9 @@ const pastCause = (cause) =>
 // "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
 export function problemText({ text, detail, address, cause }, place = 0, all = []) {
   const former = address && all[place - 1]?.address === address && all[place - 1];
-  const last = [former ? "the same instance" : address, former.cause !== cause && pastCause(cause), detail].filter(Boolean);
+  const last = [former ? "the same instance" : address, former.cause !== cause && pastCause(cause), detail].filter(
+    Boolean,
+  );
   return `${capitalized(text)}${last.length ? ` (${last.join(", ")})` : ""}.`;
 }
 

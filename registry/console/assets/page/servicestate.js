@@ -8,7 +8,16 @@ import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { outages } from "./outages.js";
-import { CalledBy, Contact, factsOf, LikelyCause, lastChangeText, problemText, slowText, victimsText } from "./problems.js";
+import {
+  CalledBy,
+  Contact,
+  factsOf,
+  LikelyCause,
+  lastChangeText,
+  problemText,
+  slowText,
+  victimsText,
+} from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
 import { reason } from "./verdicts.js";
 import { Advice, capitalized, causeText, clock, Mark, plural, Since } from "./words.js";
