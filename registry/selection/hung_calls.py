@@ -44,11 +44,13 @@ def overdue_after_s(longest_s: float) -> float:
 class HungCalls:
     """The calls of one caller to one service."""
 
-    __slots__ = ("_given_up", "_given_up_s", "_successes")
+    __slots__ = ("_given_up", "_given_up_s", "_polls", "_successes")
 
     def __init__(self) -> None:
         # Their latencies, instances and paths.
         self._successes: deque[tuple[float, str, str]] = deque(maxlen=SUCCESSES)
+        # The paths of the latest calls that were taken for long polls.
+        self._polls: deque[str] = deque(maxlen=SUCCESSES)
         # The calls that were given up since the last success, and the first one's time.
         self._given_up, self._given_up_s = 0, 0.0
 
@@ -57,13 +59,21 @@ class HungCalls:
         self._successes.append((took_s, instance, path))
         self._given_up = 0
 
-    def is_overdue(self, waited_s: float, limit_s: float) -> bool:
+    def is_overdue(self, waited_s: float, limit_s: float, path: str = "") -> bool:
         """Judge a call that still waits. ``limit_s`` comes from the registry.
 
         This caller sees sooner than the registry that successes have become slow.
         """
         slowest_s = max(self._successes, default=(0.0,))[0]
-        return waited_s >= max(limit_s, overdue_after_s(slowest_s))
+        is_long = waited_s >= max(limit_s, overdue_after_s(slowest_s))
+        return is_long and not self.is_poll(path)
+
+    def is_poll(self, path: str) -> bool:
+        """True if this caller gives up long polls on a path, while others work."""
+        return without_ids(path) in self._polls and not self._has_worked(path)
+
+    def _has_worked(self, path: str) -> bool:
+        return without_ids(path) in (without_ids(p) for *_, p in tuple(self._successes))
 
     def has_hung(
         self,
@@ -88,7 +98,9 @@ class HungCalls:
         usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
             # An early hang-up or a long poll is likely, unless its path is known.
-            if without_ids(path) not in (without_ids(one) for *_, one in successes):
+            if not self._has_worked(path):
+                if successes and waited_s >= ALONE_S and not self.is_poll(path):
+                    self._polls.append(without_ids(path))
                 return False
             if waited_s >= ALONE_S:
                 is_known = len(successes) == SUCCESSES

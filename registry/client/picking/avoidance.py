@@ -196,7 +196,7 @@ class Avoidance:
         """Judge a call that still waits. ``limit_s`` is the registry's; 0: unknown."""
         waited_s = min(call.waited_s(now_s), now_s - call.sent_s)
         if limit_s and not call.outcome:
-            return self._hung_calls.is_overdue(waited_s, limit_s)
+            return self._hung_calls.is_overdue(waited_s, limit_s, call.path)
         return waited_s >= HANGS_S and self._hangs(key, call, waited_s, now_s)
 
     def _hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
@@ -229,9 +229,7 @@ class Avoidance:
         if self._trials.get(key) is call:
             del self._trials[key]
             self.changes_s = 0.0
-        if call.is_overdue and (is_timeout or call.meaning == "given_up"):
-            call.has_hung = True
-        elif call.meaning == "given_up":
+        if call.meaning == "given_up":
             waited_s = call.stalled_s or call.took_s
             others_respond = self._others_respond(key, call, now_s - waited_s)
             call.has_hung = self._hung_calls.has_hung(
@@ -246,6 +244,8 @@ class Avoidance:
         elif is_good:
             self._hung_calls.passed(key, call.took_s, call.path)
             self._passed_s = now_s
+        if call.is_overdue and (is_timeout or call.meaning == "given_up"):
+            call.has_hung = not self._hung_calls.is_poll(call.path)
         if (record := self._records.get(key)) is None:
             return
         has_responded = call not in record.waiting

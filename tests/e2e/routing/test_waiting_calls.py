@@ -79,7 +79,7 @@ async def fails_over(service):
         service.all_become(HANGS)
         await service.until(all_are_ejected, WITHIN_S)
         await service.statuses(5)
-    assert spare.backends[0].calls >= 4
+    assert spare.backends[0].calls >= 2  # Each instance may get one trial call.
 
 
 async def one_hangs(service):

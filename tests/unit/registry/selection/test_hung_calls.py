@@ -44,5 +44,15 @@ def test_a_long_wait_is_a_poll_unless_its_path_is_usually_quick():
     assert calls.has_hung("one", 25, 300, "/orders/77")
 
 
+def test_no_call_is_overdue_on_the_path_of_a_given_up_poll():
+    calls, new = after_successes(0.01), HungCalls()
+    assert calls.is_overdue(11, 10, "/watch/1")
+    for one in (calls, new):
+        one.has_hung("one", 25, 0, "/watch/1")
+    assert not calls.is_overdue(11, 10, "/watch/2")
+    assert calls.is_overdue(11, 10, "/orders/2")
+    assert new.is_overdue(11, 10, "/watch/2")
+
+
 def test_an_early_hang_up_on_another_path_has_not_hung():
     assert not after_successes(0.01).has_hung("one", 0.5, 0, "/watch")

@@ -231,6 +231,12 @@ async def test_a_version_is_named_if_only_its_requests_fail(is_new):
     ]
 
 
+def test_a_version_with_few_of_the_calls_and_all_errors_needs_no_verdict():
+    shop = with_bad_requests(is_new=False)
+    shop.versions.comparisons.worse = lambda _: []
+    assert cause_of(shop, "shop").version == "2"
+
+
 def test_a_second_broken_caller_does_not_hide_that_others_are_served():
     shop = Shop(*CHAIN, "cart>stock", "mail>stock")
     shop.rounds(4, dict.fromkeys((*CHAIN, "mail>stock"), 50))
