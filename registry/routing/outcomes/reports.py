@@ -185,10 +185,10 @@ class Report:
         """How many calls timed out, not counting very short timeouts or long polls."""
         count = self.timeout - self.excused + (self.outcome == CallOutcome.TIMEOUT)
         waited_s = max(self.sample_ms, default=self.latency_ms) / 1_000
+        hung = min(self.timeout, self.hung_timeouts)
         if waited_s >= 0.95 * LONG_POLL_S:
-            count = 0
-        count = max(count, min(self.timeout, self.hung_timeouts))
-        return max(0, count) if waited_s >= ALONE_S else 0
+            return hung
+        return max(hung, count) if waited_s >= ALONE_S else 0
 
 
 class Reports(Listener):

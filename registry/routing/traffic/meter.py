@@ -149,7 +149,7 @@ class TrafficMeter(Listener):
         longest_ms: int = 0,
         results: Mapping[str, int] | None = None,
     ) -> None:
-        """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
+        """Count calls as in ``CallCounts``. ``latencies_ms`` is a sample of them."""
         if (counts := self._pending.get((service, client))) is None:
             is_full = len(self._pending) >= MAX_DEPENDENCIES
             if is_full or not (calls or overdue or waiting):
@@ -193,9 +193,8 @@ class TrafficMeter(Listener):
                 if has_sources and key[1] == TOKEN and key not in tokens:
                     tokens.add(key)
                     source = crc32(client[2].encode())
-                if (key, source) in self._unsent or len(
-                    self._unsent
-                ) < MAX_DEPENDENCIES:
+                has_room = len(self._unsent) < MAX_DEPENDENCIES
+                if has_room or (key, source) in self._unsent:
                     empty = CallCounts(key, source=source)
                     _add_to(self._unsent.setdefault((key, source), empty), counts)
         for counts in self._unsent.values():
