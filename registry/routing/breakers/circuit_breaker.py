@@ -25,11 +25,14 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
 from registry.routing.outcomes.counting import fails
 from registry.selection.outliers import (
+    REPORTED_S,
     Lead,
     Peers,
     excuses_trial,
@@ -52,6 +55,9 @@ UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
 PROBATION_S = 120.0
+# Replicas send an instance's successes to the leader only after they have learned that
+# one of its calls failed. Those successes arrive within this time of the first failure.
+SUCCESSES_S = 0.3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 MONITOR = BreakerState.MONITOR
@@ -193,6 +199,8 @@ class CircuitBreaker:
         if epoch != self.epoch:
             return False
         if self.state is CLOSED and self._mode is not BreakerMode.DISABLED:
+            if self._is_older(counts, now_s):
+                counts = replace(counts, are_old=True)
             self._window.add(reporter, counts, now_s)
             if counts.ok:
                 self._probation_ends_s = -math.inf
@@ -207,6 +215,21 @@ class CircuitBreaker:
                 self._window.add(reporter, counts, now_s)
             return True
         return False
+
+    def _is_older(self, counts: Counts, now_s: float) -> bool:
+        """True for successes that probably happened before the streak of failures.
+
+        Other replicas send their earlier successes only when they learn of the
+        failures. Such late reports must not end a streak that is long enough to open
+        the breaker.
+        """
+        window, settings = self._window, self._settings
+        if fails(counts) or now_s > window.first_s + SUCCESSES_S:
+            return False
+        return (
+            0 < settings.consecutive_errors <= window.consecutive
+            or 0 < settings.consecutive_connect_errors <= window.consecutive_connect
+        )
 
     def check_passed(self, now_s: float) -> None:
         """End the back-off of an open breaker early, as a health check has passed.
@@ -262,7 +285,11 @@ class CircuitBreaker:
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
             if before is CLOSED and now_s >= self._probation_ends_s:
-                ejections = ejections_left(ejections, open_ms, now_s - self._since_s)
+                # The time that this verdict has taken was no time of working well.
+                window = self._window
+                began_s = window.row_began_s if window.consecutive else now_s
+                closed_s = max(began_s, now_s - REPORTED_S) - self._since_s
+                ejections = ejections_left(ejections, open_ms, closed_s)
             open_ms = open_time_ms(settings, ejections, random)
             ejections += 1
         permits = limit_ms = 0

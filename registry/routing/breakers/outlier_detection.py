@@ -33,6 +33,7 @@ from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue, wait_for_event
 from registry.routing.breakers.circuit_breaker import (
     LATE_S,
+    SUCCESSES_S,
     CircuitBreaker,
 )
 from registry.routing.breakers.peers import PeerFinder
@@ -53,9 +54,6 @@ UNJUDGED_S = 1.0
 # A new leader waits this long before it hands out trial permits. Replicas accept no
 # permits until they have followed it for ``LATE_S``.
 FIRST_DEAL_S = LATE_S + 0.5
-# Replicas send an instance's successes to the leader only after they have learned that
-# one of its calls failed. Those successes arrive within this time of the first failure.
-SUCCESSES_S = 0.3
 # The most ``Outcomes`` commands that a follower keeps in case it becomes the leader
 # (MAX_UNJUDGED), and that the leader queues (MAX_UNREAD). Beyond that, the oldest are
 # dropped; calls that keep failing are reported again.

@@ -48,7 +48,7 @@ async def broken_zone(service):
     assert set(await service.ejected()) == {one.port for one in near}
 
 
-@pytest.mark.full
+@pytest.mark.before_release
 @pytest.mark.realtime
 async def test_a_zone_stays_ejected_only_if_its_calls_succeed_elsewhere(tmp_path):
     async with sick_site(tmp_path) as site, unlimited_session() as session:

@@ -27,7 +27,7 @@ from tests.support.processes.background import Background
 from tests.support.processes.releasing import secured_cluster, serve
 from tests.support.processes.terminal import in_terminal
 
-pytestmark = [pytest.mark.e2e, pytest.mark.full]
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 CALLS = {"web": "shop", "shop": "stock", "cart": "prices", "mail": "prices"}
 LEAVES = ("stock", "prices", "orders")

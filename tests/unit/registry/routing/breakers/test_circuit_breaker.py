@@ -558,6 +558,14 @@ def test_after_closing_untried_a_failed_first_call_opens_it_for_longer(ok) -> No
     assert (step and step.open_ms) == (None if ok else 10_000)
 
 
+def test_older_successes_of_other_replicas_do_not_end_a_complete_row() -> None:
+    followed = Followed()
+    followed.hear(Counts(errors=5, trailing=5))
+    followed.hear(Counts(ok=1))
+
+    assert followed.step().cause == "5 errors in a row"
+
+
 def test_a_new_leader_closes_it_untried_only_after_a_round_of_its_own() -> None:
     followed = Followed(record=Breaker(HALF_OPEN, "", 0, 512, 1, limit_ms=10_000))
 
