@@ -66,7 +66,6 @@ class SlidingWindow:
 
     __slots__ = (
         "_buckets",
-        "_row_source",
         "_sums",
         "_window",
         "bad_lately",
@@ -76,6 +75,7 @@ class SlidingWindow:
         "first_s",
         "last_s",
         "row_began_s",
+        "row_source",
     )
 
     def __init__(self, window: Window) -> None:
@@ -89,7 +89,7 @@ class SlidingWindow:
         self.consecutive_connect = 0
         # When the row began, and its reporter; None if it has several.
         self.row_began_s = 0.0
-        self._row_source: str | None = None
+        self.row_source: str | None = None
         # Moving averages: the share of failures, and that of failed or slow calls.
         self.failed_lately = self.bad_lately = 0.0
         # The first report since the window was empty, and the last report.
@@ -124,9 +124,9 @@ class SlidingWindow:
         self._expire(now_s)
         self.first_s, self.last_s = self.first_s if self._buckets else now_s, now_s
         if self.consecutive <= failures:
-            self.row_began_s, self._row_source = now_s, reporter
-        elif failures and reporter != self._row_source:
-            self._row_source = None
+            self.row_began_s, self.row_source = now_s, reporter
+        elif failures and reporter != self.row_source:
+            self.row_source = None
         weight = 1 - _KEPT**added.calls
         failed, slow = failures / added.calls, counts.slow / added.calls
         self.failed_lately += weight * (failed - self.failed_lately)
@@ -159,11 +159,11 @@ class SlidingWindow:
 
     def is_row_contradicted(self, now_s: float) -> bool:
         """True if the row is from one reporter, and most successes are from others."""
-        if self._row_source is None:
+        if self.row_source is None:
             return False
         self._expire(now_s)
         passed = {name: one.calls - one.failures for name, one in self._sums.items()}
-        return 2 * passed.get(self._row_source, 0) < sum(passed.values())
+        return 2 * passed.get(self.row_source, 0) < sum(passed.values())
 
     def reporters_with(self, share: float) -> list[str]:
         """Return the reporters with at least this share of failed or slow calls."""

@@ -221,10 +221,10 @@ class CircuitBreaker:
 
         Other replicas send their earlier successes only when they learn of the
         failures. Such late reports must not end a streak that is long enough to open
-        the breaker.
+        the breaker, and that a second caller has confirmed.
         """
         window, settings = self._window, self._settings
-        if fails(counts) or now_s > window.first_s + SUCCESSES_S:
+        if fails(counts) or window.row_source or now_s > window.first_s + SUCCESSES_S:
             return False
         return (
             0 < settings.consecutive_errors <= window.consecutive

@@ -560,7 +560,8 @@ def test_after_closing_untried_a_failed_first_call_opens_it_for_longer(ok) -> No
 
 def test_older_successes_of_other_replicas_do_not_end_a_complete_row() -> None:
     followed = Followed()
-    followed.hear(Counts(errors=5, trailing=5))
+    followed.hear(Counts(errors=4, trailing=4))
+    followed.breaker.window.add("second", Counts(errors=1, trailing=1), followed.now_s)
     followed.hear(Counts(ok=1))
 
     assert followed.step().cause == "5 errors in a row"
