@@ -52,7 +52,7 @@ class Slowdowns(Listener):
     def __init__(self, traffic: TrafficMeter) -> None:
         self._traffic = traffic
         self._paces: OrderedDict[DependencyKey, _Pace] = OrderedDict()
-        # Those with a ``since_ms``, so that a survey need not read the others.
+        # A survey reads only these dependencies, whose pace has a ``since_ms``.
         self._slowed: set[DependencyKey] = set()
 
     def restored(self) -> None:

@@ -16,7 +16,12 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
-from registry.routing.traffic.latencies import Latencies, add_latencies, percentile_ms
+from registry.routing.traffic.latencies import (
+    Latencies,
+    add_latencies,
+    percentile_ms,
+    short,
+)
 from registry.state.catalog.commands import CallCounts
 from registry.state.catalog.limits import MAX_SETBACKS
 from registry.support.bounded_map import BoundedMap
@@ -37,8 +42,6 @@ class Usual(NamedTuple):
     # Calls per minute. Timeouts count as hung.
     passed: float
     hung: float
-    # The number of periods behind these values.
-    periods: int
 
 
 class _History(Struct, gc=False):
@@ -47,7 +50,7 @@ class _History(Struct, gc=False):
     passed: int = 0
     hung: int = 0
     latencies: Latencies = {}
-    # The first three fields of ``Usual`` for each period in turn, oldest first.
+    # The fields of ``Usual`` for each period in turn, oldest first.
     periods: "array[float]" = field(default_factory=lambda: array("f"))
     usual: Usual | None = None
     # For each minute with a long wait: the time of its first, and its longest.
@@ -60,7 +63,7 @@ class _History(Struct, gc=False):
         del self.periods[: -3 * PERIODS]
         known = self.periods[: -3 * UNSETTLED] or self.periods[:3]
         p95_ms, passed, hung = (median_high(known[n::3]) for n in range(3))
-        self.usual = Usual(float(f"{p95_ms:.3g}"), passed, hung, len(known) // 3)
+        self.usual = Usual(short(p95_ms), passed, hung)
         self.began_ms, self.passed, self.hung, self.latencies = at_ms, 0, 0, {}
 
     def waited(self, at_ms: int, waited_ms: int) -> None:

@@ -5,6 +5,7 @@ cluster, each with its own service.
 """
 
 import asyncio
+import re
 import time
 from contextlib import asynccontextmanager
 from functools import partial
@@ -13,7 +14,10 @@ import aiohttp
 import pytest
 
 from bench.fakes.sick_services import ENDLESS, FAILS, HANGS, Behaviour, Caller
+from bench.launchers.replica import environment
+from bench.peers.proxies import REGISTRY
 from registry.client.integrations.aiohttp import ServiceSession
+from tests.support.processes.terminal import in_terminal
 from tests.support.services.sick_site import (
     FOREVER_S,
     Service,
@@ -47,13 +51,21 @@ async def never_down(service, seconds=WITHIN_S):
         await asyncio.sleep(2)
 
 
+def why(service):
+    words, environ = [*REGISTRY, "why", service.name], environment(service.site.login)
+    with in_terminal(words, environ=environ) as one:
+        return one.read_until()
+
+
 async def all_hang(service):
     await service.start(3)
     async with workers(service):
         await asyncio.sleep(WARM_UP_S)
         service.all_become(HANGS)
         await service.until(service.is_down, WITHIN_S)
-        assert "may_wait_ms" in str(await service.state())
+        shown = " ".join((await asyncio.to_thread(why, service)).split())
+        assert re.search("about [789] overdue and still waiting", shown), shown
+        assert "may_wait_ms" in shown
 
 
 async def leader_hangs(service):
