@@ -20,6 +20,18 @@ MAX_MEMBERS = 7
 # Older versions refuse to start in a larger cluster. So this lower limit applies as
 # long as a replica may still be downgraded: see ``ClusterConfig.max_members_schema``.
 FORMER_MAX_MEMBERS = 5
+# The identity that all read replicas share. On the links, each adds ``/`` and its name.
+READER_ID = "read-replica.service-registry"
+
+
+def is_reader(peer: str) -> bool:
+    """True if the peer of a link is a read replica. No member's id has a slash."""
+    return peer.startswith(READER_ID + "/")
+
+
+def certified_as(peer: str) -> str:
+    """Return the name that the certificate of a link's peer must have."""
+    return READER_ID if is_reader(peer) else peer
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

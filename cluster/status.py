@@ -73,6 +73,8 @@ class WaitingCode(StrEnum):
     # The next two codes occur only if the replica started with an empty disk.
     MORE_MEMBERS = "more_members"
     LEADER_WITH_LOG = "leader_with_log"
+    # Only a read replica waits for this.
+    FEEDER = "feeder"
 
 
 class TroubleCode(StrEnum):
@@ -117,11 +119,13 @@ class Condition:
     access_digest: str = field(default="", repr=False)
     # True while the replica's clients wait too long. Older versions never say so.
     is_overloaded: bool = False
+    # The read replicas that are connected to it.
+    readers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """What this replica knows of one member (itself included)."""
+    """What this replica knows of one member (itself included), or of a read replica."""
 
     node_id: str
     # The HTTP address in the member's hello; empty while unknown.
@@ -147,6 +151,8 @@ class MemberView:
     # The member's health report of the last seconds; None for this replica itself, and
     # while unknown.
     condition: Condition | None = None
+    # Of a read replica: the member that feeds it; empty while none does.
+    feeder: str = ""
 
 
 class Glance(NamedTuple):
@@ -208,6 +214,12 @@ class ClusterView:
     outdated_peers: tuple[str, ...] = ()
     # Replicas that keep connecting, but are no members.
     non_members: tuple[str, ...] = ()
+    # True on a read replica, which is not among ``members``.
+    is_reader: bool = False
+    # On a read replica: the member that feeds it; empty while none does.
+    feeder: str = ""
+    # The connected read replicas. A read replica has them from its feeder.
+    readers: tuple[MemberView, ...] = ()
 
     @property
     def age_s(self) -> float:

@@ -3,11 +3,15 @@
 One key per line, ``srk1:`` and 32 bytes as base64url; ``#`` starts a comment. The
 prefix versions the format and lets secret scanners find a key that leaked. Errors
 name the line, never its content.
+
+Read replicas get a read key, which begins with ``srr1:``. It is derived from a Raft
+key, so the members need no second file, and it does not reveal the Raft key.
 """
 
 import base64
 import binascii
 import hashlib
+import hmac
 import json
 import os
 import stat
@@ -16,7 +20,8 @@ from pathlib import Path
 
 from cluster.errors import ConfigError
 
-PREFIX = "srk1:"
+PREFIX, READ_PREFIX = "srk1:", "srr1:"
+READ_LABEL = b"service-registry read replicas"
 SECRET_BYTES = 32
 KEY_ID_BYTES = 8
 MAX_KEYS = 16
@@ -38,14 +43,27 @@ class SharedKey:
         """The first bytes of the key's hash, which reveal nothing about the key."""
         return hashlib.sha256(self.secret).digest()[:KEY_ID_BYTES]
 
+    def for_readers(self) -> "SharedKey":
+        """Return the read key that belongs to this Raft key."""
+        return SharedKey(hmac.digest(self.secret, READ_LABEL, "sha256"))
+
 
 def generate_key() -> str:
     """Return a fresh key as a line of a key file."""
-    secret = os.urandom(SECRET_BYTES)
-    return PREFIX + base64.urlsafe_b64encode(secret).decode().rstrip("=")
+    return _line(PREFIX, os.urandom(SECRET_BYTES))
 
 
-def parse_keys(text: str, source: str) -> tuple[SharedKey, ...]:
+def read_keys_text(raft_keys: str, source: str = "the Raft key") -> str:
+    """Return the read replicas' key file, for a Raft key file. Raises ConfigError."""
+    derived = (key.for_readers() for key in parse_keys(raft_keys, source))
+    return "".join(f"{_line(READ_PREFIX, key.secret)}\n" for key in derived)
+
+
+def _line(prefix: str, secret: bytes) -> str:
+    return prefix + base64.urlsafe_b64encode(secret).decode().rstrip("=")
+
+
+def parse_keys(text: str, source: str, prefix: str = PREFIX) -> tuple[SharedKey, ...]:
     """Return the keys of a key file's text, in order.
 
     Raises ConfigError naming ``source`` and the line.
@@ -55,7 +73,7 @@ def parse_keys(text: str, source: str) -> tuple[SharedKey, ...]:
         line = raw.partition("#")[0].strip()
         if not line:
             continue
-        key = _parse_key(line, f"{source} line {number}")
+        key = _parse_key(line, f"{source} line {number}", prefix)
         if key in keys:
             raise ConfigError(f"{source} line {number}: this key is there twice")
         keys.append(key)
@@ -69,10 +87,20 @@ def parse_keys(text: str, source: str) -> tuple[SharedKey, ...]:
     return tuple(keys)
 
 
-def _parse_key(line: str, where: str) -> SharedKey:
-    encoded = line.removeprefix(PREFIX)
+def _parse_key(line: str, where: str, prefix: str) -> SharedKey:
+    if prefix == READ_PREFIX and line.startswith(PREFIX):
+        raise ConfigError(
+            f"{where}: a read replica must not have the Raft key, with which it could"
+            " vote; make its own by `registry keygen --read-replicas RAFT_KEY_FILE`"
+        )
+    if prefix == PREFIX and line.startswith(READ_PREFIX):
+        raise ConfigError(
+            f"{where}: this is a key for read replicas (SERVICE_REGISTRY_READ_REPLICA);"
+            " a member needs the Raft key"
+        )
+    encoded = line.removeprefix(prefix)
     if encoded == line:
-        raise ConfigError(f"{where}: a key begins with {PREFIX!r}")
+        raise ConfigError(f"{where}: a key begins with {prefix!r}")
     try:
         # Use the strict decoder, since the default one skips invalid characters.
         bare = encoded.rstrip("=").encode("ascii")
@@ -103,11 +131,16 @@ def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
     return None
 
 
-def read_key_file(path: Path) -> tuple[SharedKey, ...]:
+def read_key_file(path: Path, prefix: str = PREFIX) -> tuple[SharedKey, ...]:
     """Return the keys in the file, in order.
 
     Raises ConfigError if it cannot be read, is exposed, or holds something else.
     """
+    return parse_keys(key_file_text(path), f"key file {path}", prefix)
+
+
+def key_file_text(path: Path) -> str:
+    """Return a key file's text. Raises ConfigError if it is unreadable or exposed."""
     try:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
@@ -125,7 +158,6 @@ def read_key_file(path: Path) -> tuple[SharedKey, ...]:
         raise ConfigError(f"key file {path} is longer than {MAX_FILE_BYTES} bytes")
     try:
         # Shells of Windows save output as UTF-16, and editors add a byte-order mark.
-        text = content.decode(json.detect_encoding(content))
+        return content.decode(json.detect_encoding(content))
     except UnicodeDecodeError:
         raise ConfigError(f"key file {path} is not text") from None
-    return parse_keys(text, f"key file {path}")
