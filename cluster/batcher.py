@@ -215,8 +215,7 @@ class BatchInFlight:
 
     def resolve(self, result: BatchResult) -> None:
         """Give every waiter the log position and the outcomes of its commands."""
-        base = result.index * POSITIONS_PER_INDEX
-        place = 0
+        base, place = result.position, 0
         for waiter in self.waiters:
             end = place + len(waiter.commands) - len(waiter.left_out)
             position = base + place if waiter.commands else base
@@ -470,6 +469,22 @@ class Batcher:
         elif self._timer is not None:
             self._end_pause()
 
+    @property
+    def last_deadline_s(self) -> float:
+        """When the last caller of the batch in flight stops waiting."""
+        waiters = self._flight.waiters if self._flight else ()
+        return max((waiter.deadline_s for waiter in waiters), default=0.0)
+
+    def give_up(self, error: ClusterError) -> None:
+        """Fail the callers of the batch in flight, and never propose it again."""
+        if self._flight is None:
+            return
+        if isinstance(error, Refused):
+            self._flight.fail(error)
+        else:
+            self._flight.expire(float("inf"), NoLeader(str(error)))
+        self._land()
+
     def _land(self) -> None:
         self._cancel_timer()
         while self._unanswered:
@@ -522,6 +537,11 @@ class Batcher:
     def waiting(self) -> int:
         """The number of commands and barriers that are in no batch yet."""
         return len(self._waiting)
+
+    def counters(self) -> dict[str, float]:
+        """Return counts since the start, for the metrics."""
+        names = ("batches", "commands", "attempts", "waiting", "expired")
+        return {name: getattr(self, name) for name in names}
 
     def pause(self) -> None:
         """Start no new batch (leadership is being handed over)."""

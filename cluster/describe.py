@@ -72,7 +72,9 @@ def glance(node: RaftNode) -> Glance:
     )
 
 
-def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
+def describe(
+    node: RaftNode, *, stopping: bool, readers: tuple[MemberView, ...] = ()
+) -> ClusterView:
     """Return the status of a replica that has read its disk and runs Raft."""
     core, identity, nearness = node.core, node.identity, node.nearness
     lag_s = nearness.lag_s() or 0.0
@@ -117,6 +119,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         began_empty_s=_began_empty_s(node),
         outdated_peers=node.gateway.outdated_peers(voters),
         non_members=node.peers.non_members(),
+        readers=readers,
     )
 
 

@@ -60,6 +60,11 @@ class BatchResult(msgspec.Struct, frozen=True, array_like=True, gc=False):
     index: int
     outcomes: list[bytes]
 
+    @property
+    def position(self) -> int:
+        """The log position of the first command."""
+        return self.index * POSITIONS_PER_INDEX
+
 
 class _Header(msgspec.Struct, frozen=True, array_like=True):
     """The ledger's own state, which a snapshot stores before the state machine's."""

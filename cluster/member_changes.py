@@ -20,7 +20,14 @@ from cluster.errors import (
     Stopping,
 )
 from cluster.identity import Standing
-from cluster.members import DENIALS, FORMER_MAX_MEMBERS, MAX_MEMBERS, Denial, Members
+from cluster.members import (
+    DENIALS,
+    FORMER_MAX_MEMBERS,
+    MAX_MEMBERS,
+    READER_ID,
+    Denial,
+    Members,
+)
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 from cluster.raft.transport import DENIED
@@ -55,6 +62,8 @@ class MemberChanges:
         def step(member_list: Members) -> Members | None:
             if node_id in member_list.ids:
                 return None
+            if node_id == READER_ID:
+                raise ChangeRefused(f"{node_id} is the identity of the read replicas")
             self._check_room(len(member_list.ids))
             return member_list.add(node_id)
 

@@ -7,7 +7,14 @@ has an unknown outcome, is tried again until the caller's deadline.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Sequence,
+)
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -43,8 +50,9 @@ from cluster.raft.node import RaftNode
 from cluster.raft.questions import Handler
 from cluster.raft.recovery import in_worker, recover
 from cluster.raft.wire import INCARNATION_BYTES
+from cluster.readers.feed import Feed
 from cluster.state_machine import Applied, ChunkEdit, StateMachine, Withdrawn
-from cluster.status import ClusterView, Glance, Role, removal_text
+from cluster.status import ClusterView, Condition, Glance, Role, removal_text
 from cluster.storage.snapshot_file import SavedMeta, encoded
 from cluster.upgrade import SchemaAgreement
 from cluster.waiters import IndexWaiters
@@ -76,11 +84,13 @@ class Replica:
             surroundings,
             log_worker=FailStopWorker(surroundings.log_worker, surroundings.fatal),
             bulk_worker=FailStopWorker(surroundings.bulk_worker, surroundings.fatal),
+            condition=partial(self._condition, surroundings.condition),
         )
         self._ledger = Ledger(machine, config.schema)
         self.leadership = Leadership(surroundings.fatal)
         self._node: RaftNode | None = None
         self._batcher: Batcher | None = None
+        self._feed: Feed | None = None
         self._waiters = IndexWaiters()
         self._agreement = SchemaAgreement(self._ledger, config.schema, self._waiters)
         self._joining: asyncio.Task[None] | None = None
@@ -123,9 +133,22 @@ class Replica:
         node.questions.handlers = self._handlers
         self._node = node
         self._changing = MemberChanges(node, self.barrier)
-        await self._surroundings.links.start(node.gateway)
+        self._feed = Feed(
+            self,
+            self._ledger,
+            node.gateway,
+            self._surroundings,
+            handlers=self._handlers,
+            lag_s=node.nearness.lag_s,
+            backlog_bytes=self._config.limits.trailing_bytes,
+        )
+        await self._surroundings.links.start(self._feed)
         node.start()
         self._has_started.set()
+
+    def _condition(self, of_owner: Callable[[], Condition]) -> Condition:
+        names = self._feed.names() if self._feed else ()
+        return replace(of_owner(), readers=names)
 
     # -- NodeEvents
 
@@ -134,8 +157,10 @@ class Replica:
         if self._batcher is not None:
             self._batcher.leader_changed()
 
-    def applied(self, index: int) -> None:
-        """Wake the callers that wait for ``index``."""
+    def applied(self, index: int, entry: bytes | None) -> None:
+        """Wake the callers that wait for ``index``, and feed the read replicas."""
+        if self._feed is not None:
+            self._feed.applied(entry)
         self._waiters.reached(index)
 
     def ticked(self) -> None:
@@ -311,13 +336,22 @@ class Replica:
     async def ask(
         self, topic: str, body: bytes, *, deadline_s: float
     ) -> dict[str, bytes | None]:
-        """Send ``body`` to all members, and return their answers by node id.
+        """Send ``body`` to all members and read replicas; return the answers by name.
 
-        The answer is None for a member that gave none. See `cluster.raft.questions`.
+        The answer is None for a replica that gave none. See `cluster.raft.questions`.
         """
-        if self._node is None:
+        node, feed = self._node, self._feed
+        if node is None or feed is None:
             return dict.fromkeys(sorted((self._config.node_id, *self._config.peers)))
-        return await self._node.questions.ask(topic, body, deadline_s)
+        members = {self._config.node_id, *node.peers.members}
+        names = sorted({*members, *feed.names(), *readers_of(self.status())})
+        asking = (
+            (node.questions if name in members else feed).ask(
+                name, topic, body, deadline_s
+            )
+            for name in names
+        )
+        return dict(zip(names, await asyncio.gather(*asking), strict=True))
 
     async def finalize(self, *, deadline_s: float) -> int:
         """Finish a rolling upgrade by agreeing on the newest schema, and return it.
@@ -329,7 +363,10 @@ class Replica:
         if self._ledger.min_schema < self._config.schema:
             await self._hear_from_all(node, deadline_s)
         node.wake()
-        return await self._agreement.finalize(node.peers, deadline_s=deadline_s)
+        readers = self.status().readers
+        return await self._agreement.finalize(
+            node.peers, readers, deadline_s=deadline_s
+        )
 
     async def _hear_from_all(self, node: RaftNode, deadline_s: float) -> None:
         """Wait for a frame from each connected member. Raises SchemaNotAgreed.
@@ -411,23 +448,15 @@ class Replica:
         Raises NoLeader before the disk was read. The iterator raises RuntimeError if
         the replica stops.
         """
-        node = self._running()
-        meta = SavedMeta(
-            index=self._ledger.index,
-            term=node.core.applied_term,
-            cluster_id=node.identity.cluster_id,
-            epoch=node.identity.epoch,
-            members=node.identity.members,
-            saved_at_ms=at_ms,
-        )
-        frames = encoded(meta, self._ledger.snapshot(edit))
-        return _in_pieces(frames, self._surroundings.bulk_worker)
+        term, worker = self._running().core.applied_term, self._surroundings.bulk_worker
+        return saved(self.status(), term, self._ledger.snapshot(edit), at_ms, worker)
 
     def status(self) -> ClusterView:
         """Return the status of the cluster as this replica sees it."""
         if self._node is None:
             return before_start(self._config, stopping=self._stopping)
-        return describe(self._node, stopping=self._stopping)
+        readers = self._feed.readers() if self._feed else ()
+        return describe(self._node, stopping=self._stopping, readers=readers)
 
     def glance(self) -> Glance:
         """Return the part of the status that may change at any moment."""
@@ -441,11 +470,7 @@ class Replica:
         if node is None or batcher is None:
             return {}
         return {
-            "batches": batcher.batches,
-            "commands": batcher.commands,
-            "attempts": batcher.attempts,
-            "waiting": batcher.waiting,
-            "expired": batcher.expired,
+            **batcher.counters(),
             "duplicates": self._ledger.duplicates,
             "internal_refusals": self._ledger.refusals,
             **counters(node),
@@ -478,14 +503,15 @@ class Replica:
         """Hand the lead over, finish pending commands, close links and workers."""
         if not self._stopping:
             await self.hand_over()
-        node, batcher = self._node, self._batcher
-        if batcher is not None:
+        node, batcher, feed = self._node, self._batcher, self._feed
+        if batcher is not None and feed is not None:
             loop = asyncio.get_running_loop()
             batcher.close()
             deadline_s = loop.time() + DRAIN_S
-            while not batcher.is_idle and loop.time() < deadline_s:
+            while (feed.is_needed or not batcher.is_idle) and loop.time() < deadline_s:
                 await asyncio.sleep(self._config.timing.tick_s)
             batcher.abandon(Stopping("this replica is shutting down"))
+            feed.close()
         if self._joining is not None:
             self._joining.cancel()
         self._waiters.close()
@@ -562,6 +588,27 @@ class Leadership:
         except Exception as error:
             self._fatal(f"duty {name} failed: {type(error).__name__}: {error}")
         self._fatal(f"duty {name} ended while leading")
+
+
+def readers_of(view: ClusterView) -> set[str]:
+    """Return the names of the read replicas that any member knows of."""
+    conditions = (member.condition for member in view.members)
+    return {name for one in conditions if one for name in one.readers}
+
+
+def saved(
+    view: ClusterView, term: int, chunks: Iterable[bytes], at_ms: int, worker: Worker
+) -> AsyncIterator[bytes]:
+    """Return the pieces of a backup file, with the ledger's ``chunks``."""
+    meta = SavedMeta(
+        index=view.applied_index,
+        term=term,
+        cluster_id=view.cluster_id,
+        epoch=view.epoch,
+        members=tuple(member.node_id for member in view.members),
+        saved_at_ms=at_ms,
+    )
+    return _in_pieces(encoded(meta, chunks), worker)
 
 
 async def _in_pieces(frames: Iterator[bytes], worker: Worker) -> AsyncIterator[bytes]:

@@ -119,7 +119,7 @@ class Condition:
     access_digest: str = field(default="", repr=False)
     # True while the replica's clients wait too long. Older versions never say so.
     is_overloaded: bool = False
-    # The read replicas that are connected to it.
+    # The read replicas that are connected to it, or have lately fallen silent.
     readers: tuple[str, ...] = ()
 
 

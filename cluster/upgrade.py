@@ -12,10 +12,12 @@ Afterwards, the log may contain commands that they do not know.
 """
 
 import asyncio
+from collections.abc import Iterable
 
 from cluster.errors import MembersUnknown, OutcomeUnknown, SchemaNotAgreed
 from cluster.ledger import Ledger
 from cluster.raft.peers import Peers
+from cluster.status import MemberView
 from cluster.waiters import IndexWaiters
 
 # The schema of a new cluster, before its members have agreed on one.
@@ -74,7 +76,9 @@ class SchemaAgreement:
                     f" understand: start {missing}, then try again"
                 )
 
-    async def finalize(self, peers: Peers, *, deadline_s: float) -> int:
+    async def finalize(
+        self, peers: Peers, readers: Iterable[MemberView], *, deadline_s: float
+    ) -> int:
         """Allow the newest schema to be written, and return it.
 
         Call ``Replica.barrier`` first, so that this replica is up to date. Raises
@@ -88,6 +92,7 @@ class SchemaAgreement:
             )
         known = {**peers.schemas(), "this replica": self._schema}
         newest = max(known.values())
+        known |= {f"read replica {one.node_id}": one.schema or 0 for one in readers}
         if old := [name for name, schema in sorted(known.items()) if schema < newest]:
             raise SchemaNotAgreed(
                 f"{', '.join(old)} must be upgraded first: another member understands"

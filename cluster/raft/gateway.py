@@ -414,6 +414,7 @@ class Gateway:
             degraded,
             message.access_digest,
             is_overloaded=message.is_overloaded,
+            readers=message.readers,
         )
         self.peers.said(peer, said, is_near=message.is_near)
 
@@ -486,6 +487,7 @@ class Gateway:
             is_near=self._node.nearness.is_near(),
             access_digest=condition.access_digest[: wire.MAX_WORD],
             is_overloaded=condition.is_overloaded,
+            readers=condition.readers[: wire.MAX_NAMES],
         )
         for peer in sorted(knowing):
             self.put(peer, message)

@@ -42,6 +42,7 @@ from cluster.raft.slow_leader import SlowLeader
 from cluster.raft.snapshot_receiver import SnapshotReceiver
 from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
+from cluster.raft.wire import Message
 
 HOUSEKEEPING_S = 1.0
 # A leader stops keeping old log entries for a follower that has not answered for this
@@ -67,8 +68,8 @@ class NodeEvents(Protocol):
     def leader_changed(self) -> None:
         """The leader or the term has changed."""
 
-    def applied(self, index: int) -> None:
-        """The state now contains all entries up to ``index``."""
+    def applied(self, index: int, entry: bytes | None) -> None:
+        """The state now reaches ``index``: by ``entry``, or else by a snapshot."""
 
     def ticked(self) -> None:
         """The node has finished a turn."""
@@ -199,8 +200,7 @@ class RaftNode:
         )
         self.questions = Questions(
             config.node_id,
-            self.peers,
-            self.gateway.put,
+            self._send_question,
             first_number=request_base,
             report=surroundings.report,
         )
@@ -445,7 +445,7 @@ class RaftNode:
         if not lists.is_settled and lists.applied(index):
             self.durable_identity.follow(lists.committed)
         self.divergence.applied(index)
-        self._events.applied(index)
+        self._events.applied(index, entry)
         return result
 
     def _note_leader(self) -> None:
@@ -466,6 +466,13 @@ class RaftNode:
             for peer in self.core.quorum.followers:
                 self.appends.forget(peer)
             self._report("became leader", {"term": self.core.term})
+
+    def _send_question(self, peer: str, message: Message) -> bool:
+        # Check the peer's version before sending answers, too: the peer may have
+        # restarted with an older version.
+        said = self.peers.find(peer).hello
+        knows = said is not None and said.knows_questions
+        return knows and self.gateway.put(peer, message)
 
     def _may_campaign(self) -> bool:
         return self.eligibility.may_campaign() and self.rollback.may_campaign()
@@ -554,7 +561,7 @@ class RaftNode:
     def _installed(self, index: int) -> None:
         self.durable_identity.follow(self.journal.member_lists.committed)
         self.receiver.installed()
-        self._events.applied(index)
+        self._events.applied(index, None)
         self.wake()
 
     async def write_rest(self) -> None:

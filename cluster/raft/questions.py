@@ -1,4 +1,4 @@
-"""Sends the application's questions to all members, without a leader or the log.
+"""Sends the application's questions to other replicas, without a leader or the log.
 
 Questions and answers are opaque bytes, and are never repeated. They share the links
 with Raft, so their size and their number are bounded.
@@ -11,7 +11,6 @@ from contextlib import suppress
 from itertools import count
 
 from cluster.ports import Report
-from cluster.raft.peers import Peers
 from cluster.raft.wire import MAX_BODY_BYTES, Answer, Message, Question
 
 # The most unanswered questions per member and topic. Further questions are queued.
@@ -31,7 +30,6 @@ class Questions:
     def __init__(
         self,
         node_id: str,
-        peers: Peers,
         send: Callable[[str, Message], bool],
         *,
         first_number: int,
@@ -43,42 +41,41 @@ class Questions:
         """
         self.handlers: Mapping[str, Handler] = {}
         self._node_id = node_id
-        self._peers = peers
-        self._put = send
+        self._send = send
         self._report = report
         self._numbers = count(first_number)
-        self._turns: dict[tuple[str, str], asyncio.Semaphore] = defaultdict(
-            lambda: asyncio.Semaphore(MAX_ASKING)
+        self._turns: dict[str, dict[str, asyncio.Semaphore]] = defaultdict(
+            lambda: defaultdict(lambda: asyncio.Semaphore(MAX_ASKING))
         )
         self._asked: dict[tuple[str, int], asyncio.Future[bytes | None]] = {}
         self._answering: dict[asyncio.Task[None], None] = {}
 
     async def ask(
-        self, topic: str, body: bytes, deadline_s: float
-    ) -> dict[str, bytes | None]:
-        """Ask every member; return its answer by id, or None if it gave none."""
+        self, peer: str, topic: str, body: bytes, deadline_s: float
+    ) -> bytes | None:
+        """Return the answer of a peer, or of this replica; None if it gave none."""
         if len(body) > MAX_BODY_BYTES:
             raise ValueError(f"a question may have at most {MAX_BODY_BYTES} bytes")
         question = Question(next(self._numbers), topic, body)
-        members = sorted({self._node_id, *self._peers.members})
-        asking = (self._ask(member, question, deadline_s) for member in members)
-        return dict(zip(members, await asyncio.gather(*asking), strict=True))
-
-    async def _ask(
-        self, member: str, question: Question, deadline_s: float
-    ) -> bytes | None:
-        turn, key = self._turns[member, question.topic], (member, question.number)
+        turn, key = self._turns[peer][topic], (peer, question.number)
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline_s), turn:
-                if member == self._node_id:
+                if peer == self._node_id:
                     return await self._handle(question)
-                if self._send(member, question):
+                if self._send(peer, question):
                     self._asked[key] = asyncio.Future()
                     try:
                         return await self._asked[key]
                     finally:
                         del self._asked[key]
         return None
+
+    def forget(self, peer: str) -> None:
+        """End the waits for a peer whose connection has ended."""
+        self._turns.pop(peer, None)
+        for asked, number in tuple(self._asked):
+            if asked == peer:
+                self.on_answer(peer, Answer(number, None))
 
     def on_answer(self, peer: str, answer: Answer) -> None:
         """Wake the caller, if it still waits."""
@@ -113,12 +110,6 @@ class Questions:
             "cannot answer a member", {"topic": question.topic, "reason": reason}
         )
         return None
-
-    def _send(self, peer: str, message: Message) -> bool:
-        # Check the peer's version before sending answers, too: the peer may have
-        # restarted with an older version.
-        said = self._peers.find(peer).hello
-        return said is not None and said.knows_questions and self._put(peer, message)
 
     def close(self) -> None:
         """Cancel the handlers that are answering questions of peers."""

@@ -19,6 +19,7 @@ Id = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 # A `Word` is a short string: a version, a problem code, a digest or a topic.
 MAX_WORD = 64
 MAX_CODES = 16
+MAX_NAMES = 64
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
 # With this limit, a question or an answer delays Raft's messages no longer than a full
@@ -213,6 +214,8 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
     access_digest: Word = ""
     # True while the sender's clients wait too long. Since 0.7.0.
     is_overloaded: bool = False
+    # The read replicas that it knows of. Since 0.7.0.
+    readers: Annotated[tuple[Word, ...], msgspec.Meta(max_length=MAX_NAMES)] = ()
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):

@@ -1,4 +1,4 @@
-"""The common part of outgoing and incoming connections: handshake and deadlines.
+"""The common part of outgoing and incoming connections: handshake, frames, deadlines.
 
     made --messages--> established --frames--> ended
       \\-- late, garbage, refused --------------^
@@ -9,15 +9,17 @@ It is an asyncio Protocol, so that bytes pass through no stream and no task.
 import asyncio
 import socket
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import suppress
 from typing import cast
 
 from cluster.status import Trouble
 from cluster.transport import wire
 from cluster.transport.counters import LinkCounters
-from cluster.transport.framing import FrameReader, FrameTooLong, framed
+from cluster.transport.framing import FrameReader, FrameTooLong, framed, prefix
 from cluster.transport.handshake import Established, Initiator, Responder
 from cluster.transport.reasons import HandshakeFailed, Reason
+from cluster.transport.sealing import Forged
 from cluster.transport.settings import LinkLimits
 from cluster.transport.tls import peer_names
 from cluster.transport.verdicts import explained, refused_certificate, why_refused
@@ -33,8 +35,15 @@ class Connection(asyncio.Protocol, ABC):
     """
 
     def __init__(
-        self, *, limits: LinkLimits, counters: LinkCounters, remote: str
+        self,
+        *,
+        limits: LinkLimits,
+        counters: LinkCounters,
+        remote: str,
+        on_frame: Callable[[str, bytes], None] | None,
     ) -> None:
+        """Without ``on_frame``, the peer must send no frames."""
+        self.peer = ""
         self.remote = remote
         # Why the handshake failed; None while it has not.
         self.problem: Trouble | None = None
@@ -47,6 +56,10 @@ class Connection(asyncio.Protocol, ABC):
         self._machine: Machine | None = None
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._deliver = on_frame
+        self._heard_at_s = 0.0
+        self._unsent: list[bytes] = []
+        self._unsent_bytes = self._written_bytes = 0
         # True once the connection has ended, or is about to.
         self.is_closing = False
         # One deadline covers the whole setup, including the TLS handshake.
@@ -59,10 +72,6 @@ class Connection(asyncio.Protocol, ABC):
     @abstractmethod
     def _on_established(self, established: Established) -> None:
         """The handshake is over."""
-
-    @abstractmethod
-    def _on_frame(self, sealed: bytes) -> None:
-        """A frame arrived after the handshake."""
 
     @abstractmethod
     def _on_refused(self, reason: str) -> None:
@@ -97,7 +106,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def data_received(self, data: bytes) -> None:
         """Split the received bytes into handshake messages and frames."""
-        reader = self._reader
+        reader, self._heard_at_s = self._reader, self._loop.time()
         if self.is_closing:
             return
         reader.feed(data)
@@ -128,6 +137,7 @@ class Connection(asyncio.Protocol, ABC):
         if self._timer is not None:
             self._timer.cancel()
         if self.established is not None:
+            self._unsent.clear()
             self._on_lost()
         if not self.ended.done():
             self.ended.set_result(None)
@@ -146,6 +156,63 @@ class Connection(asyncio.Protocol, ABC):
             self._counters.reject(reason, self.remote, detail)
         if self._transport is not None:
             self._transport.abort()
+
+    def send(self, frame: bytes) -> bool:
+        """Queue a frame. False if the link has ended; a full buffer ends it."""
+        if self.is_closing or self.established is None or self._transport is None:
+            return False
+        waiting_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()
+        if waiting_bytes + len(frame) > self._limits.buffer_bytes:
+            self.end(Reason.BUFFER_FULL, f"{waiting_bytes} bytes wait")
+            return False
+        sealed = self.established.sealer.seal(frame)
+        if not self._unsent:
+            self._loop.call_soon(self._flush)
+        self._unsent += (prefix(len(sealed)), sealed)
+        self._unsent_bytes += len(sealed)
+        self._counters.frames_out += 1
+        self._counters.bytes_out += len(sealed)
+        return True
+
+    def _flush(self) -> None:
+        if self.is_closing or self._transport is None:
+            return
+        self._written_bytes += self._unsent_bytes
+        self._transport.write(b"".join(self._unsent))
+        self._unsent.clear()
+        self._unsent_bytes = 0
+
+    def _on_frame(self, sealed: bytes) -> None:
+        assert self.established is not None
+        if self._deliver is None:
+            self.end(Reason.UNEXPECTED)
+            return
+        try:
+            frame = self.established.opener.open(sealed)
+        except Forged as error:
+            self.end(Reason.FORGED, str(error))
+            return
+        self._counters.frames_in += 1
+        self._counters.bytes_in += len(sealed)
+        try:
+            self._deliver(self.peer, frame)
+        except ValueError as error:
+            self.end(Reason.BAD_FRAME, str(error))
+
+    def _listen_until(self, at_s: float) -> None:
+        self._timer = self._loop.call_at(at_s, self._listen, at_s)
+
+    def _listen(self, due_at_s: float) -> None:
+        """End the link if it was silent for too long; otherwise check again later."""
+        if self.is_closing:
+            return
+        if self._stood_still(due_at_s):
+            self._heard_at_s = self._loop.time()
+        silent_from_s = self._heard_at_s + self._limits.silence_s
+        if self._loop.time() >= silent_from_s:
+            self.end(Reason.SILENT)
+        else:
+            self._listen_until(silent_from_s)
 
     def _stood_still(self, due_at_s: float) -> bool:
         """True if a timer is so late that our own event loop must have been blocked.

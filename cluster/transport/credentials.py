@@ -21,7 +21,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster.errors import ConfigError
-from cluster.transport.keys import SharedKey, read_key_file
+from cluster.members import certified_as, is_reader
+from cluster.transport.keys import PREFIX, READ_PREFIX, SharedKey, read_key_file
 from cluster.transport.lifetimes import Lifetime, lifetime_of
 from cluster.transport.settings import (
     NoSecurity,
@@ -111,7 +112,8 @@ class Credentials:
         is empty if the files are valid, and ``accepts`` is the new result of
         ``accepts()``.
         """
-        self._node_id = node_id
+        self._node_id = certified_as(node_id)
+        self._prefix = READ_PREFIX if is_reader(node_id) else PREFIX
         self._on_read = on_read
         self._tls: Tls | None = None
         self._key_file: Path | None = None
@@ -348,7 +350,7 @@ class Credentials:
                 f" {self._tls.cert_file} exists; make a key with `registry keygen`, or"
                 " put the certificates there"
             )
-        return SharedKeys(read_key_file(file), file)
+        return SharedKeys(read_key_file(file, self._prefix), file)
 
 
 def _files(tls: Tls | None, key_file: Path | None) -> tuple[Path, ...]:

@@ -15,7 +15,8 @@ of all readable bytes: nonces, node ids, version, mode. So
 2. a recorded session cannot be opened later (forward secrecy).
 
 With the shared key, a process can pose as any member. In TLS mode, certificates contain
-the node id, which prevents that.
+the node id, which prevents that. A read replica has a key that is derived from the
+shared key, or a certificate for READER_ID. Neither is accepted under a member's id.
 
 A side that refuses the other's hello sends the reason, in place of hello_i or in the
 verdict.
@@ -33,6 +34,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import (
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from cluster.members import READER_ID, is_reader
 from cluster.transport import wire
 from cluster.transport.keys import SharedKey
 from cluster.transport.reasons import HandshakeFailed, Reason
@@ -180,7 +182,7 @@ class Initiator:
         Raises HandshakeFailed if the responder's certificate is for another node id.
         """
         party = self._party
-        if isinstance(party.security, Tls) and self._peer not in self._names:
+        if isinstance(party.security, Tls) and not _proves(self._names, self._peer):
             raise _wrong_certificate(self._names, self._peer)
         exchange: tuple[bytes, ...] = ()
         if isinstance(party.security, SharedKeys):
@@ -253,7 +255,7 @@ class Responder:
         sealer: Sealer = Plain()
         opener: Opener = Plain()
         if isinstance(self._party.security, SharedKeys):
-            key = _find(self._party.security, offer.key_id)
+            key = _find(self._party.security, offer)
             share = Share()
             head = wire.AnswerHead(share.nonce, share.point)
             sealer, opener = responder_keys(
@@ -270,15 +272,21 @@ class Responder:
         if offer.responder != self._party.node_id:
             raise _with_alert(Reason.OTHER_NODE, f"the peer wanted {offer.responder!r}")
         tls = isinstance(self._party.security, Tls)
-        if tls and offer.initiator not in self._names:
+        if tls and not _proves(self._names, offer.initiator):
             raise _wrong_certificate(self._names, offer.initiator)
 
 
-def _find(keys: SharedKeys, key_id: bytes) -> SharedKey:
-    for key in keys.keys:
-        if key.key_id == key_id:
+def _proves(names: Collection[str], peer: str) -> bool:
+    """True if a certificate with these names is the peer's."""
+    return is_reader(peer) if READER_ID in names else peer in names
+
+
+def _find(keys: SharedKeys, offer: wire.Offer) -> SharedKey:
+    for raft_key in keys.keys:
+        key = raft_key.for_readers() if is_reader(offer.initiator) else raft_key
+        if key.key_id == offer.key_id:
             return key
-    raise _with_alert(Reason.UNKNOWN_KEY, f"key id {key_id.hex()}")
+    raise _with_alert(Reason.UNKNOWN_KEY, f"key id {offer.key_id.hex()}")
 
 
 def _with_alert(reason: Reason, detail: str) -> HandshakeFailed:

@@ -1,12 +1,13 @@
-"""A connection that we accepted: after the handshake we only receive on it."""
+"""A connection that we accepted: after the handshake we only receive on it.
+
+The exception is a read replica, which has no port: its one connection goes both ways.
+"""
 
 from collections.abc import Callable
 
 from cluster.transport.connection import Connection, Machine
 from cluster.transport.counters import LinkCounters
 from cluster.transport.handshake import Established, Party, Responder
-from cluster.transport.reasons import Reason
-from cluster.transport.sealing import Forged
 from cluster.transport.settings import LinkLimits, Security
 
 
@@ -30,20 +31,14 @@ class IncomingLink(Connection):
         on_refused: Callable[[str, str], None],
         on_frame: Callable[[str, bytes], None],
     ) -> None:
-        super().__init__(limits=limits, counters=counters, remote=remote)
-        self.peer = ""
+        super().__init__(
+            limits=limits, counters=counters, remote=remote, on_frame=on_frame
+        )
         self._party = party
         self._responder: Responder | None = None
         self._on_up = on_up
         self._on_down = on_down
         self._notify_refused = on_refused
-        self._deliver = on_frame
-        self._heard_at_s = 0.0
-
-    def data_received(self, data: bytes) -> None:
-        """See asyncio.Protocol."""
-        self._heard_at_s = self._loop.time()
-        super().data_received(data)
 
     def _begin(self, names: frozenset[str]) -> Machine:
         self._responder = Responder(self._party(self.security), names=names)
@@ -61,38 +56,9 @@ class IncomingLink(Connection):
         self._listen_until(self._heard_at_s + self._limits.silence_s)
         self._on_up(self)
 
-    def _on_frame(self, sealed: bytes) -> None:
-        assert self.established is not None
-        try:
-            frame = self.established.opener.open(sealed)
-        except Forged as error:
-            self.end(Reason.FORGED, str(error))
-            return
-        self._counters.frames_in += 1
-        self._counters.bytes_in += len(sealed)
-        try:
-            self._deliver(self.peer, frame)
-        except ValueError as error:
-            self.end(Reason.BAD_FRAME, str(error))
-
     def _on_refused(self, reason: str) -> None:
         assert self._responder is not None
         self._notify_refused(self._responder.claimed, reason)
 
     def _on_lost(self) -> None:
         self._on_down(self)
-
-    def _listen_until(self, at_s: float) -> None:
-        self._timer = self._loop.call_at(at_s, self._listen, at_s)
-
-    def _listen(self, due_at_s: float) -> None:
-        """End the link if it was silent for too long; otherwise check again later."""
-        if self.is_closing:
-            return
-        if self._stood_still(due_at_s):
-            self._heard_at_s = self._loop.time()
-        silent_from_s = self._heard_at_s + self._limits.silence_s
-        if self._loop.time() >= silent_from_s:
-            self.end(Reason.SILENT)
-        else:
-            self._listen_until(silent_from_s)

@@ -1,4 +1,7 @@
-"""A connection that we dialled: after the handshake we only send on it."""
+"""A connection that we dialled: after the handshake we only send on it.
+
+The exception is a read replica, which has no port: its one connection goes both ways.
+"""
 
 import asyncio
 import socket
@@ -7,7 +10,7 @@ from dataclasses import replace
 
 from cluster.transport.connection import Connection, Machine
 from cluster.transport.counters import LinkCounters
-from cluster.transport.framing import framed, prefix
+from cluster.transport.framing import framed
 from cluster.transport.handshake import Established, Initiator, Party
 from cluster.transport.reasons import Reason
 from cluster.transport.settings import Address, LinkLimits, Security
@@ -34,8 +37,11 @@ class OutgoingLink(Connection):
         on_up: Callable[["OutgoingLink"], None],
         on_down: Callable[["OutgoingLink"], None],
         on_refused: Callable[[str, str], None],
+        on_frame: Callable[[str, bytes], None] | None = None,
     ) -> None:
-        super().__init__(limits=limits, counters=counters, remote=remote)
+        super().__init__(
+            limits=limits, counters=counters, remote=remote, on_frame=on_frame
+        )
         self.peer = peer
         # Where the peer was dialled.
         self.address: Address | None = None
@@ -49,9 +55,6 @@ class OutgoingLink(Connection):
         self._on_up = on_up
         self._on_down = on_down
         self._notify_refused = on_refused
-        self._unsent: list[bytes] = []
-        self._unsent_bytes = 0
-        self._written_bytes = 0
         self._taken_bytes = 0
         self._taken_at_s = 0.0
 
@@ -72,23 +75,6 @@ class OutgoingLink(Connection):
         """How this connection is secured."""
         return self._party.security
 
-    def send(self, frame: bytes) -> bool:
-        """Queue a frame. False if the link has ended; a full buffer ends it."""
-        if self.is_closing or self.established is None or self._transport is None:
-            return False
-        waiting_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()
-        if waiting_bytes + len(frame) > self._limits.buffer_bytes:
-            self.end(Reason.BUFFER_FULL, f"{waiting_bytes} bytes wait")
-            return False
-        sealed = self.established.sealer.seal(frame)
-        if not self._unsent:
-            self._loop.call_soon(self._flush)
-        self._unsent += (prefix(len(sealed)), sealed)
-        self._unsent_bytes += len(sealed)
-        self._counters.frames_out += 1
-        self._counters.bytes_out += len(sealed)
-        return True
-
     def _judge(self, peer: str, hello: bytes) -> str | None:
         refusal = self._accepts(peer, hello)
         if refusal is None:
@@ -104,28 +90,19 @@ class OutgoingLink(Connection):
 
     def _on_established(self, established: Established) -> None:
         self.decided.set()
-        self._reader.limit_bytes = 0
-        self._taken_at_s = self._loop.time()
-        self._look(self._taken_at_s)
+        if self._deliver is None:
+            self._reader.limit_bytes = 0
+            self._taken_at_s = self._loop.time()
+            self._look(self._taken_at_s)
+        else:
+            self._listen_until(self._heard_at_s + self._limits.silence_s)
         self._on_up(self)
-
-    def _on_frame(self, sealed: bytes) -> None:
-        self.end(Reason.UNEXPECTED)
 
     def _on_refused(self, reason: str) -> None:
         self._notify_refused(self.peer, reason)
 
     def _on_lost(self) -> None:
-        self._unsent.clear()
         self._on_down(self)
-
-    def _flush(self) -> None:
-        if self.is_closing or self._transport is None:
-            return
-        self._written_bytes += self._unsent_bytes
-        self._transport.write(b"".join(self._unsent))
-        self._unsent.clear()
-        self._unsent_bytes = 0
 
     def _look(self, due_at_s: float) -> None:
         """End the link if bytes wait and the kernel has accepted none for too long."""

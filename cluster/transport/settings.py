@@ -124,7 +124,8 @@ class LinkConfig:
 
     node_id: str
     peers: Mapping[str, Address]
-    bind: Address
+    # None for a read replica, which only dials.
+    bind: Address | None
     security: Security | TlsAndKey
     limits: LinkLimits = field(default_factory=LinkLimits)
 

@@ -8,6 +8,7 @@
    overtaken by a later one.
 3. When a peer connects again, its former connection ends first, and delivers nothing
    afterwards.
+4. A read replica has no port. It dials each member, and that connection goes both ways.
 """
 
 import asyncio
@@ -16,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
+from cluster.members import is_reader
 from cluster.ports import LinkEvents, Report, ignore_report
 from cluster.status import Trouble
 from cluster.transport.addresses import AddressBook, render
@@ -98,9 +100,10 @@ class TcpLinks:
         self._dialers: dict[str, Dialer] = {}
         self._outgoing: dict[str, OutgoingLink] = {}
         self._incoming: dict[str, IncomingLink] = {}
+        self._readers: dict[str, IncomingLink] = {}
         self._closing = False
         # If port 0 was requested, this is the real port after ``start``.
-        self.port = config.bind[1]
+        self.port = config.bind[1] if config.bind else 0
         # Why the present files cannot be used; empty if they can.
         self._unusable = ""
         # Maps ``certificate`` or ``key`` to the reason why peers refuse the new one.
@@ -118,8 +121,8 @@ class TcpLinks:
     async def start(self, events: LinkEvents) -> None:
         """Bind the Raft port, then dial the peers. Raises StartRefused."""
         config = self._config
-        sockets = await bind(config.bind)
-        self.port = sockets[0].getsockname()[1]
+        sockets = await bind(config.bind) if config.bind else []
+        self.port = sockets[0].getsockname()[1] if sockets else 0
         self._events = events
         self._listener = Listener(
             sockets,
@@ -183,7 +186,7 @@ class TcpLinks:
         """
         if len(frame) > self._config.limits.frame_bytes:
             raise ValueError(f"a frame of {len(frame)} bytes is too long")
-        link = self._outgoing.get(peer)
+        link = self._outgoing.get(peer) or self._readers.get(peer)
         return link is not None and link.send(frame)
 
     def drop(self, peer: str) -> None:
@@ -192,8 +195,8 @@ class TcpLinks:
         These connections deliver no further frame. ``on_disconnected`` is called in a
         later turn of the event loop.
         """
-        for link in (self._outgoing.get(peer), self._incoming.get(peer)):
-            if link is not None:
+        for links in (self._outgoing, self._incoming, self._readers):
+            if (link := links.get(peer)) is not None:
                 link.end()
 
     async def close(self) -> None:
@@ -208,7 +211,8 @@ class TcpLinks:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        links = (*self._outgoing.values(), *self._incoming.values())
+        tables = (self._outgoing, self._incoming, self._readers)
+        links = [link for table in tables for link in table.values()]
         for link in links:
             link.end()
         if links:
@@ -292,6 +296,7 @@ class TcpLinks:
                 on_up=self._outgoing_up,
                 on_down=self._outgoing_down,
                 on_refused=events.on_refused,
+                on_frame=events.on_frame if is_reader(self._config.node_id) else None,
             )
 
         return Dialer(
@@ -406,10 +411,14 @@ class TcpLinks:
     def _incoming_up(self, link: IncomingLink) -> None:
         assert self._listener is not None
         self._listener.admit(link)
-        former = self._incoming.get(link.peer)
+        table = self._readers if is_reader(link.peer) else self._incoming
+        former = table.get(link.peer)
         if former is not None:
             former.end()
-        self._incoming[link.peer] = link
+        table[link.peer] = link
+        if table is self._readers and self._events is not None:
+            self._events.on_connected(link.peer)
+            return
         self._book.meet(link.peer, source_host(link))
         if link.peer in self._dialers:
             self._dialers[link.peer].hurry()
@@ -419,6 +428,10 @@ class TcpLinks:
     def _incoming_down(self, link: IncomingLink) -> None:
         if self._incoming.get(link.peer) is link:
             del self._incoming[link.peer]
+        elif self._readers.get(link.peer) is link:
+            del self._readers[link.peer]
+            if self._events is not None and not self._closing:
+                self._events.on_disconnected(link.peer)
 
 
 def source_host(link: IncomingLink) -> str:

@@ -5,7 +5,9 @@ that would seem to work, but lose or leak data: an even number of voters, an ope
 port, or three independent replicas behind one name. `find_doubts` only warns.
 """
 
+import os
 import re
+import socket
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -83,6 +85,8 @@ def _peer_mistakes(
     origins: Mapping[str, str],
     failed: AbstractSet[str],
 ) -> list[str]:
+    if config.cluster.read_replica:
+        return _reader_mistakes(config.cluster, origins)
     if config.cluster.peers:
         mistakes = _member_mistakes(config.cluster, origins)
         if "cluster.node_id" not in failed:
@@ -101,6 +105,17 @@ def _peer_mistakes(
             " given without SERVICE_REGISTRY_PEERS: it would keep a catalog of its"
             " own. List the members, or set SERVICE_REGISTRY_SINGLE=1 if one replica"
             " is all you want"
+        ]
+    return []
+
+
+def _reader_mistakes(cluster: ClusterSettings, origins: Mapping[str, str]) -> list[str]:
+    if not cluster.peers:
+        return ["a read replica needs SERVICE_REGISTRY_PEERS: the members that feed it"]
+    if cluster.node_id in cluster.peers:
+        return [
+            f"{_named('cluster.node_id', origins)} = {cluster.node_id!r} is a member's"
+            " id: give the read replica another one, or none"
         ]
     return []
 
@@ -189,7 +204,7 @@ def _place(where: Address) -> Address:
 
 def _open_port_mistakes(cluster: ClusterSettings) -> list[str]:
     """Without a key or TLS, every client of the Raft port could write the log."""
-    if len(cluster.peers) <= 1 or cluster.raft_key_file:
+    if (len(cluster.peers) <= 1 and not cluster.read_replica) or cluster.raft_key_file:
         return []
     if any(getattr(cluster, name) for name in _TLS):
         return []
@@ -197,6 +212,11 @@ def _open_port_mistakes(cluster: ClusterSettings) -> list[str]:
         "make a key with `registry keygen`, give it to every member, and set"
         " SERVICE_REGISTRY_RAFT_KEY_FILE (or the SERVICE_REGISTRY_RAFT_TLS_* files)"
     )
+    if cluster.read_replica:
+        fix = (
+            "make its key with `registry keygen --read-replicas RAFT_KEY_FILE`, and set"
+            " SERVICE_REGISTRY_RAFT_KEY_FILE (or the SERVICE_REGISTRY_RAFT_TLS_* files)"
+        )
     beyond = [k for k, where in cluster.peers.items() if not is_loopback(where.host)]
     if beyond:
         return [
@@ -281,10 +301,13 @@ def complete(
     """
     cluster = config.cluster
     derived: dict[str, object] = {}
+    own_id = _reader_id(config) if cluster.read_replica else LONE_NODE_ID
     if not cluster.node_id:
-        derived["node_id"] = LONE_NODE_ID
+        derived["node_id"] = own_id
     if not cluster.data_dir:
-        derived["data_dir"] = str(state_directory(environ))
+        # A member on the same machine must keep its folder.
+        suffix = f"-{cluster.node_id or own_id}" if cluster.read_replica else ""
+        derived["data_dir"] = f"{state_directory(environ)}{suffix}"
     raft_bind = _raft_bind(cluster)
     if raft_bind != cluster.raft_bind:
         derived["raft_bind"] = raft_bind
@@ -295,6 +318,14 @@ def complete(
         origins[f"cluster.{name}"] = "derived"
     return msgspec.structs.replace(
         config, cluster=msgspec.structs.replace(cluster, **derived)
+    )
+
+
+def _reader_id(config: Config) -> str:
+    """Return a name that differs for each read replica, also on one machine."""
+    host = re.sub(r"[^A-Za-z0-9-]", "-", socket.gethostname().partition(".")[0])
+    return (
+        f"{host[-55:].lstrip('-') or 'read'}-{config.bind_address.port or os.getpid()}"
     )
 
 
@@ -342,6 +373,8 @@ def _own_http_address(config: Config) -> Address:
     if host not in ("0.0.0.0", "::"):
         return Address(host, port)
     own = config.cluster.peers.get(config.cluster.node_id)
+    if config.cluster.read_replica:
+        return Address(socket.gethostname(), port)
     return Address(own.host if own else "localhost", port)
 
 

@@ -84,7 +84,8 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
     Invariant of a checked configuration: ``node_id`` and ``data_dir`` are not empty;
     ``peers`` is empty or contains ``node_id``; ``raft_bind`` is None exactly when there
-    is no other member; the three TLS files are only given together.
+    is no other member; the three TLS files are only given together. A read replica has
+    peers, but is not among them, and has no ``raft_bind``.
     """
 
     node_id: str = ""
@@ -97,6 +98,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     raft_tls_key_file: str = ""
     raft_tls_ca_file: str = ""
     single: bool = False
+    read_replica: bool = False
     raft_multiplier: int = 1
 
 

@@ -298,6 +298,12 @@ SETTINGS: tuple[Setting, ...] = (
         "let a replica run without peers although it is in Kubernetes or has a node id",
     ),
     Setting(
+        "cluster.read_replica",
+        "SERVICE_REGISTRY_READ_REPLICA",
+        parse_flag,
+        "run as a read replica of the members in cluster.peers: no disk and no vote",
+    ),
+    Setting(
         "auth.tokens_file",
         "SERVICE_REGISTRY_TOKENS_FILE",
         parse_path,

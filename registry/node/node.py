@@ -98,6 +98,8 @@ from registry.version import VERSION
 
 EXIT_OK = 0
 EXIT_START_REFUSED = 1
+# No exit code: the caller replaces the process by a new one.
+START_OVER = -1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
 # How many partly reachable instances the vitals name.
@@ -124,7 +126,8 @@ async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> i
     """Start one replica, run it until a signal to stop, and return the exit code.
 
     It also stops after its removal from the cluster, with the exit code of a failure: a
-    supervisor starts it again, and it joins if it was added again.
+    supervisor starts it again, and it joins if it was added again. A read replica whose
+    cluster was restored returns START_OVER.
     """
     signals.listen()
     shipper = log_shipping.begin(config)
@@ -138,12 +141,17 @@ async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> i
         reloading = asyncio.create_task(node.reload(load).run(signals.reload))
         removal = node.replication.removal
         is_removed = not await _comes_first(signals.stop, removal)
-        if is_removed:
+        if is_removed and config.cluster.read_replica:
+            log.warning("Starting over", reason=removal.result())
+            signals.hurry.set()
+        elif is_removed:
             log.critical("Replica must end", reason=removal.result())
         log.info("Stopping")
         reloading.cancel()
         await node.stop(hurry=signals.hurry)
         log.info("Stopped")
+        if is_removed and config.cluster.read_replica:
+            return EXIT_OK if signals.stop.is_set() else START_OVER
         return EXIT_FATAL if is_removed else EXIT_OK
     finally:
         if shipper is not None:
@@ -373,7 +381,10 @@ class RegistryNode:
         unless ``hurry`` is set before, or there is no other replica for them.
         """
         drain_s = self._config.connection_drain_seconds
-        if len(self._config.cluster.peers) <= 1:
+        if (
+            len(self._config.cluster.peers) <= 1
+            and not self._config.cluster.read_replica
+        ):
             drain_s = 0.0
         self.consensus.forget_view()
         self.api.begin_stop()  # In the same turn, /ready turns to 503.

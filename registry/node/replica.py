@@ -17,15 +17,17 @@ import structlog
 
 from cluster.config import ClusterConfig, Timing
 from cluster.errors import StartRefused
+from cluster.members import READER_ID
 from cluster.ports import Surroundings
 from cluster.raft import library
+from cluster.readers.reader import Reader
 from cluster.replica import Replica
 from cluster.status import Condition
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.lock import DirectoryLock, prepare_directory
 from cluster.storage.thread import ThreadWorker
 from cluster.transport.credentials import Credentials
-from cluster.transport.keys import read_key_file
+from cluster.transport.keys import PREFIX, READ_PREFIX, read_key_file
 from cluster.transport.no_links import NoLinks
 from cluster.transport.settings import (
     LinkConfig,
@@ -59,6 +61,7 @@ WARNINGS = frozenset(
         "cannot answer a member",
         "a new connection to a peer would fail",
         "a peer is connected by the Raft key only",
+        "cannot feed",
         "cannot reach a peer",
         "could not try new connections",
         "could not check the free disk space",
@@ -70,6 +73,7 @@ WARNINGS = frozenset(
         "disk low",
         "dropped log that a follower still needs",
         "the log cannot be written now",
+        "no member feeds this read replica",
         "removed from the cluster",
         "this disk went back in time",
         "this replica lags behind the leader",
@@ -120,12 +124,11 @@ class Replication:
         """Lock the directory and read keys. Raises StartRefused."""
         cluster = config.cluster
         directory = Path(cluster.data_dir)
-        _make_parents(directory)
-        prepare_directory(directory)
-        self._lock = DirectoryLock.acquire(directory)
+        self._lock = _locked(directory, is_needed=not cluster.read_replica)
         library.install()
         loop = asyncio.get_running_loop()
-        # Done when this replica must stop, since it was removed from the cluster.
+        # Done when this replica must stop, since it was removed from the cluster. A
+        # read replica starts over then.
         self.removal: asyncio.Future[str] = loop.create_future()
         self.links = _links(cluster)
         self.syncs = SyncTimes(loop.time)
@@ -154,7 +157,7 @@ class Replication:
         self.memory_bytes = memory.planned_bytes(limit_bytes)
         self.machine.lacks_room = partial(lacks_room_for_snapshot, limit_bytes)
         self._surroundings = surroundings
-        self.replica = Replica(
+        self.replica: Replica | Reader = (Reader if cluster.read_replica else Replica)(
             ClusterConfig(
                 cluster.node_id,
                 members,
@@ -241,6 +244,19 @@ _GAUGES = {
 }
 
 
+def _locked(directory: Path, *, is_needed: bool) -> DirectoryLock:
+    """Lock the data directory. A read replica also runs where it cannot write."""
+    try:
+        _make_parents(directory)
+        prepare_directory(directory)
+        return DirectoryLock.acquire(directory)
+    except StartRefused as error:
+        if is_needed or os.access(directory, os.W_OK):
+            raise
+        log.warning("No data directory", reason=str(error))
+        return DirectoryLock(-1)
+
+
 def _make_parents(directory: Path) -> None:
     """Make the parent folders, if they are in the user's home (the default is).
 
@@ -261,12 +277,14 @@ def unusable_files(cluster: ClusterSettings) -> list[str]:
     """Describe the files and folders in the settings that cannot be used."""
     mistakes = []
     try:
-        read = Credentials(_security(cluster), cluster.node_id, lambda *_: None)
+        read = Credentials(_security(cluster), _link_id(cluster), lambda *_: None)
         if read.flaw:
             mistakes.append(f"the other replicas refuse the certificate {read.flaw}")
     except StartRefused as error:
         alone = " (unused without SERVICE_REGISTRY_PEERS: is that missing?)"
         mistakes.append(f"{error}{'' if cluster.peers else alone}")
+    if cluster.read_replica:
+        return mistakes
     directory = Path(cluster.data_dir)
     there = next(p for p in (directory, *directory.parents) if p.exists())
     if not there.is_dir():
@@ -280,10 +298,10 @@ def unusable_files(cluster: ClusterSettings) -> list[str]:
 
 def _links(cluster: ClusterSettings) -> TcpLinks | NoLinks:
     peers = {k: v for k, v in cluster.peers.items() if k != cluster.node_id}
-    if not peers or cluster.raft_bind is None:
+    if not peers or (cluster.raft_bind is None and not cluster.read_replica):
         return NoLinks()
     config = LinkConfig(
-        node_id=cluster.node_id,
+        node_id=_link_id(cluster),
         peers=peers,
         bind=cluster.raft_bind,
         security=_security(cluster),
@@ -297,6 +315,10 @@ def _links(cluster: ClusterSettings) -> TcpLinks | NoLinks:
     )
 
 
+def _link_id(cluster: ClusterSettings) -> str:
+    return f"{READER_ID}/{cluster.node_id}" if cluster.read_replica else cluster.node_id
+
+
 def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
     key_file = Path(cluster.raft_key_file) if cluster.raft_key_file else None
     if cluster.raft_tls_cert_file:
@@ -307,7 +329,8 @@ def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
         )
         return tls if key_file is None else TlsAndKey(tls, key_file)
     if key_file is not None:
-        return SharedKeys(read_key_file(key_file), key_file)
+        prefix = READ_PREFIX if cluster.read_replica else PREFIX
+        return SharedKeys(read_key_file(key_file, prefix), key_file)
     return NoSecurity()  # On loopback only: registry.config.rules checks that.
 
 

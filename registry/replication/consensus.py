@@ -11,6 +11,7 @@ from typing import Protocol
 
 from cluster import errors as cluster_errors
 from cluster.members import Members
+from cluster.readers.reader import Reader
 from cluster.replica import Replica
 from cluster.state_machine import ChunkEdit
 from cluster.status import OUT_OF_REACH, Trouble, TroubleCode
@@ -47,7 +48,7 @@ class ReplicaConsensus:
 
     def __init__(
         self,
-        replica: Replica,
+        replica: Replica | Reader,
         loop: asyncio.AbstractEventLoop,
         problems: Callable[[], Mapping[str, Trouble]],
     ) -> None:

@@ -93,7 +93,7 @@ class Listener:
         """Count it."""
         self.leader_changes += 1
 
-    def applied(self, index: int) -> None:
+    def applied(self, index: int, entry: bytes | None) -> None:
         """Note it."""
         self.applied_indexes.append(index)
 

@@ -34,7 +34,13 @@ async def answering() -> Stage:
 
 def ask(stage: Stage, body: bytes = b"hi", within_s: float = 60) -> asyncio.Task:
     deadline_s = asyncio.get_running_loop().time() + within_s
-    return asyncio.create_task(stage["a"].node.questions.ask("topic", body, deadline_s))
+    questions = stage["a"].node.questions
+
+    async def ask_all():
+        asking = (questions.ask(name, "topic", body, deadline_s) for name in "abc")
+        return dict(zip("abc", await asyncio.gather(*asking), strict=True))
+
+    return asyncio.create_task(ask_all())
 
 
 async def exchange(stage: Stage) -> None:

@@ -17,9 +17,27 @@ def new_key() -> str:
     return generate_key().strip() + "\n"
 
 
+def read_keys(raft_key_file: Path) -> str:
+    """Return the content of the read replicas' key file."""
+    from cluster.errors import ConfigError
+    from cluster.transport.keys import key_file_text, read_keys_text
+
+    try:
+        return read_keys_text(key_file_text(raft_key_file), f"key file {raft_key_file}")
+    except ConfigError as error:
+        raise CommandFailed(str(error)) from None
+
+
 @click.command()
+@click.option(
+    "--read-replicas",
+    "raft_key_file",
+    type=click.Path(path_type=Path),
+    metavar="RAFT_KEY_FILE",
+    help="Derive the read replicas' key from this Raft key. It cannot vote.",
+)
 @click.argument("file", required=False, type=click.Path(path_type=Path))
-def keygen(file: Path | None) -> None:
+def keygen(file: Path | None, raft_key_file: Path | None) -> None:
     """Create the Raft key, which the members of a cluster share.
 
     The key protects the Raft port. It is written to FILE (mode 600), or else to stdout.
@@ -28,10 +46,11 @@ def keygen(file: Path | None) -> None:
     docs/operations/certificates.md#rotate-the-raft-key.
 
     \b
-    Example:
+    Examples:
       registry keygen raft.key
+      registry keygen --read-replicas raft.key read.key
     """
-    line = new_key()
+    line = new_key() if raft_key_file is None else read_keys(raft_key_file)
     if file is None:
         if sys.stdout is None:
             raise CommandFailed("stdout is closed: nowhere to write the key")
@@ -52,4 +71,5 @@ def keygen(file: Path | None) -> None:
         raise CommandFailed(f"{file} exists already; it was left as it is") from None
     except OSError as error:
         raise CommandFailed(f"{file}: {error.strerror}") from None
-    click.echo(f"wrote {file}; every member needs the same file", err=True)
+    user = "member" if raft_key_file is None else "read replica"
+    click.echo(f"wrote {file}; every {user} needs the same file", err=True)

@@ -9,6 +9,7 @@ import pytest
 from cluster.entry import REGULAR
 from cluster.errors import MembersUnknown, OutcomeUnknown, SchemaNotAgreed
 from cluster.ledger import Batch, Ledger, encode_batch
+from cluster.status import MemberView
 from cluster.upgrade import MISSING_FOR_S, NONE_YET, SchemaAgreement
 from cluster.waiters import IndexWaiters
 from tests.scenarios.support_hands import Notebook
@@ -38,10 +39,10 @@ class Member:
         self.ledger.apply(self.ledger.index + 1, REGULAR + encode_batch(batch))
         self.waiters.reached(self.ledger.index)
 
-    async def finalize(self) -> int:
+    async def finalize(self, *readers) -> int:
         """End the upgrade within a second."""
         deadline_s = asyncio.get_running_loop().time() + 1.0
-        return await self.agreement.finalize(self.peers, deadline_s=deadline_s)
+        return await self.agreement.finalize(self.peers, readers, deadline_s=deadline_s)
 
 
 def test_a_new_cluster_writes_what_all_of_its_members_know() -> None:
@@ -88,6 +89,9 @@ async def test_finalize_needs_all_members_upgraded_and_connected() -> None:
         await Member(4, b=4, c=5).finalize()
     with pytest.raises(SchemaNotAgreed, match=r"^b, this replica must be upgraded"):
         await Member(4, b=5, c=6).finalize()
+    older = MemberView("r1", "", True, 1, 0.0, schema=4)
+    with pytest.raises(SchemaNotAgreed, match=r"^read replica r1 must be upgraded"):
+        await Member(4, b=5, c=5).finalize(older)
     away = Member(4, b=5, c=5)
     away.absent = ["c"]
     with pytest.raises(SchemaNotAgreed, match=r"^c cannot be reached"):

@@ -93,10 +93,10 @@ def test_a_file_corrected_while_it_is_read_leaves_no_trouble(
     write(file, generate_key())
     held = Held(SharedKeys(read_key_file(file), file))
 
-    def read_then_corrected(path: Path) -> tuple[SharedKey, ...]:
+    def read_then_corrected(path: Path, prefix: str) -> tuple[SharedKey, ...]:
         monkeypatch.undo()
         try:
-            return read_key_file(path)
+            return read_key_file(path, prefix)
         finally:
             write(file, generate_key())
 

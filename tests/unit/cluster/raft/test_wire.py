@@ -45,8 +45,8 @@ def test_every_message_comes_back_as_it_was() -> None:
 
 
 def test_later_versions_may_say_more_of_their_condition() -> None:
-    told = raw(19, "1.2.3", 1234, ["disk_low"], True, "ab", True, "new")
-    known = wire.Condition("1.2.3", 1234, ["disk_low"], True, "ab", True)
+    told = raw(19, "1.2.3", 1234, ["disk_low"], True, "ab", True, ["r"], "new")
+    known = wire.Condition("1.2.3", 1234, ["disk_low"], True, "ab", True, ("r",))
 
     assert wire.decode(told)[1] == known
 

@@ -1,0 +1,111 @@
+"""Sends a read replica's batches to its feeder, and answers them once they are applied.
+
+The ledger does not remember read replicas, whose names come and go. So it could not
+tell a second copy of a batch from the first, and a batch is sent at most once (I6).
+Only a batch that was refused is tried again, as a new batch.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from cluster.batcher import AttemptOutcome, Batcher, OnOutcome
+from cluster.config import ClusterConfig
+from cluster.errors import NoLeader, OutcomeUnknown, Removed, Stopping
+from cluster.ledger import Batch, BatchResult, Ledger
+from cluster.readers.messages import Write, Written
+from cluster.state_machine import POSITIONS_PER_INDEX
+
+# Longer than any caller waits, so the batcher never repeats an attempt.
+NEVER_S = 86_400.0
+
+_batches = msgspec.msgpack.Decoder(Batch)
+
+
+class _PartOfEntry(BatchResult, frozen=True, gc=False):
+    """Our commands follow others in the feeder's batch."""
+
+    offset: int
+
+    @property
+    def position(self) -> int:
+        return self.index * POSITIONS_PER_INDEX + self.offset
+
+
+@dataclass(slots=True)
+class _Flight:
+    number: int
+    holder: str
+    answer: OnOutcome
+    result: _PartOfEntry | None = None
+
+
+class Forwarding:
+    """``send(write)`` returns the member that got it; "" if none can take it now."""
+
+    def __init__(
+        self, config: ClusterConfig, ledger: Ledger, send: Callable[[Write], str]
+    ) -> None:
+        self._ledger, self._send = ledger, send
+        self._loop = asyncio.get_running_loop()
+        self._flight: _Flight | None = None
+        self.batcher = Batcher(
+            config.node_id,
+            b"",
+            self._submit,
+            timing=replace(config.timing, attempt_s=NEVER_S),
+            # The feeder takes a batch as one group of commands.
+            limits=replace(config.limits, entry_bytes=config.limits.command_bytes),
+            schema=lambda: ledger.min_schema,
+            may_be_large=config.may_be_large,
+        )
+
+    @property
+    def holder(self) -> str:
+        """The member whose answer is awaited; empty if none is."""
+        flight = self._flight
+        return flight.holder if flight and flight.result is None else ""
+
+    def _submit(self, payload: bytes, answer: OnOutcome) -> Callable[[], None]:
+        batch = _batches.decode(payload)
+        within_s = self.batcher.last_deadline_s - self._loop.time()
+        holder = self._send(Write(batch.number, batch.commands, within_s))
+        if not holder:
+            return self._loop.call_soon(answer, AttemptOutcome.REFUSED, None).cancel
+        self._flight = _Flight(batch.number, holder, answer)
+        return self._forget
+
+    def _forget(self) -> None:
+        self._flight = None
+
+    def on_written(self, written: Written) -> None:
+        """Take the holder's answer."""
+        flight = self._flight
+        if flight is None or flight.number != written.number:
+            return
+        if written.failure is None:
+            index, offset = divmod(written.position, POSITIONS_PER_INDEX)
+            flight.result = _PartOfEntry(index, written.outcomes, offset)
+            self.applied()
+        elif isinstance(
+            error := written.failure.error(), NoLeader | Stopping | Removed
+        ):
+            self._flight = None
+            flight.answer(AttemptOutcome.REFUSED, None)
+        else:
+            self.batcher.give_up(error)
+
+    def applied(self) -> None:
+        """Answer the callers once they can read their writes here."""
+        flight = self._flight
+        if flight and flight.result and flight.result.index <= self._ledger.index:
+            self._flight = None
+            flight.answer(AttemptOutcome.DONE, flight.result)
+
+    def lost(self, member: str) -> None:
+        """Give up the batch that ``member`` holds, if any."""
+        if member == self.holder:
+            text = f"{member} took the write from this read replica, and did not answer"
+            self.batcher.give_up(OutcomeUnknown(text))

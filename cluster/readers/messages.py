@@ -1,0 +1,166 @@
+"""What a read replica and a member send to each other. Pure.
+
+    read replica                      member
+    Poll       -------------------->
+               <--------------------  Status
+    Subscribe  -------------------->
+               <--------------------  Piece ... Piece(last), if a snapshot is needed
+               <--------------------  Entries, Entries, ...
+    Write      -------------------->
+               <--------------------  Written
+
+Both sides also ask and answer questions (`cluster.raft.questions`). Later versions may
+add fields at the end of a message.
+"""
+
+from typing import Annotated, TypeVar
+
+import msgspec
+
+from cluster import errors
+from cluster.members import Members
+from cluster.raft.wire import Answer, Count, Question, Word
+from cluster.state_machine import POSITIONS_PER_INDEX
+from cluster.status import ClusterView, Condition
+
+T = TypeVar("T")
+
+# The topics of the questions that only read replicas ask.
+CALL, RELAY = "reader.call", "reader.relay"
+# Why a member refuses a read replica's hello.
+OLDER_VERSION, TOO_MANY, SAME_NAME = "older_version", "too_many_readers", "same_name"
+
+
+class Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The base of all messages."""
+
+
+class Hello(Message, frozen=True, gc=False):
+    """Introduces a read replica in the handshake."""
+
+    incarnation: Count
+    advertise: str
+    schema: int
+
+
+class Poll(Message, frozen=True, gc=False, tag=1):
+    """Asks for the member's status, and tells the read replica's own."""
+
+    # By the read replica's clock. The status repeats it.
+    sent_s: float
+    index: Count
+    feeder: Word
+    # True while this member is the feeder, or holds an unanswered write.
+    is_needed: bool
+    # The subscription, and how many of its bytes were processed.
+    subscription: Count
+    taken_bytes: Count
+    condition: Condition
+
+
+class Status(Message, frozen=True, gc=False, tag=2):
+    """Answers a poll. ``lag_s`` is exact, whereas the view hides a small lag."""
+
+    sent_s: float
+    view: ClusterView
+    lag_s: float
+
+
+class Subscribe(Message, frozen=True, gc=False, tag=3):
+    """Asks for all entries after ``index``; with 0, for a snapshot first."""
+
+    subscription: Count
+    index: Count
+
+
+class Piece(Message, frozen=True, gc=False, tag=4):
+    """The next chunk of a snapshot; None after the last one."""
+
+    subscription: Count
+    chunk: bytes | None
+
+
+class Entries(Message, frozen=True, gc=False, tag=5):
+    """The applied entries up to ``index``, if any, and the ledger's CRC there."""
+
+    subscription: Count
+    index: Count
+    entries: list[bytes]
+    crc: Count
+
+
+class Write(Message, frozen=True, gc=False, tag=6):
+    """Commands for one entry. Without commands, it is a barrier."""
+
+    number: Count
+    commands: Annotated[list[bytes], msgspec.Meta(max_length=POSITIONS_PER_INDEX)]
+    within_s: float
+
+
+class Failure(Message, frozen=True, gc=False):
+    """One of `cluster.errors`."""
+
+    kind: Word
+    text: str
+
+    @classmethod
+    def of(cls, error: errors.ClusterError) -> "Failure":
+        """Return the error as a message."""
+        return cls(type(error).__name__, str(error))
+
+    def error(self) -> errors.ClusterError:
+        """Return the error. Of a kind that we do not know, the outcome is unknown."""
+        kind = vars(errors).get(self.kind)
+        is_known = isinstance(kind, type) and issubclass(kind, errors.Refused)
+        return (
+            kind(self.text) if kind and is_known else errors.OutcomeUnknown(self.text)
+        )
+
+
+class Written(Message, frozen=True, gc=False, tag=7):
+    """Answers a write, with the log position of its first command."""
+
+    number: Count
+    position: Count = 0
+    outcomes: list[bytes] = []
+    failure: Failure | None = None
+
+
+class Call(Message, frozen=True, gc=False):
+    """The body of a question on CALL: a method of the member's `Replica`."""
+
+    method: Word
+    node_id: str
+    within_s: float
+
+
+class Reply(Message, frozen=True, gc=False):
+    """The answer to a `Call`."""
+
+    value: int | Members | None = None
+    failure: Failure | None = None
+
+
+class Relay(Message, frozen=True, gc=False):
+    """The body of a question on RELAY: a question for another read replica."""
+
+    reader: Word
+    topic: Word
+    body: bytes
+    within_s: float
+
+
+ToMember = Poll | Subscribe | Write | Question | Answer
+ToReader = Status | Piece | Entries | Written | Question | Answer
+
+encode = msgspec.msgpack.Encoder().encode
+to_member: msgspec.msgpack.Decoder[ToMember] = msgspec.msgpack.Decoder(ToMember)
+to_reader: msgspec.msgpack.Decoder[ToReader] = msgspec.msgpack.Decoder(ToReader)
+
+
+def decode(decoder: "msgspec.msgpack.Decoder[T]", frame: bytes) -> T:
+    """Return the message in a frame. Raises ValueError for an invalid one."""
+    try:
+        return decoder.decode(frame)
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"not a message: {error}") from None
