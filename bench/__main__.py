@@ -164,6 +164,13 @@ def _choice(given: list[str]) -> running.Choice:
         metavar="N",
         help="turns of each side, instead of five; not with --quick",
     )
+    add(
+        "--instances",
+        type=_sizes,
+        default=(),
+        metavar="N[,N]",
+        help="the numbers of instances for check-scale",
+    )
     add("--consul", metavar="URL", help="the same as --peer consul=URL")
     add("--json", type=Path, metavar="FILE", help="where the results are written")
     add("--html", type=Path, metavar="FILE", help="where the report is written")
@@ -201,6 +208,7 @@ def _choice(given: list[str]) -> running.Choice:
         html=chosen.html,
         is_only_named=chosen.only_named,
         turns=chosen.turns,
+        instances=chosen.instances,
         arguments=tuple(given),
     )
 
@@ -212,6 +220,12 @@ def _unwritable(path: Path) -> str:
     if path.is_dir():
         return f"{path} is a folder"
     return "" if os.access(path.parent, os.W_OK) else f"{path} cannot be written"
+
+
+def _sizes(text: str) -> tuple[int, ...]:
+    if not all(one.isdecimal() and int(one) for one in text.split(",")):
+        raise argparse.ArgumentTypeError(f"{text!r} is not like 1000,10000")
+    return tuple(map(int, text.split(",")))
 
 
 def _peer(text: str) -> tuple[str, str]:

@@ -41,6 +41,7 @@ class Choice(msgspec.Struct, frozen=True):
     html: Path | None
     is_only_named: bool = False
     turns: int | None = None
+    instances: tuple[int, ...] = ()
     # All of this, as it was written.
     arguments: tuple[str, ...] = ()
 
@@ -138,6 +139,7 @@ def _outcome(
         trees=trees,
         others=(*added, *own),
         turns=choice.turns,
+        instances=choice.instances,
         url=choice.url,
         tell=lambda line: screen.tell(f"{place}: {line}"),
     )

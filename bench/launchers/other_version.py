@@ -18,8 +18,8 @@ for name in {PACKAGES}:
     found = __import__(name).__file__
     if found != f"{{tree}}/{{name}}/__init__.py":
         sys.exit(f"{{name}} comes from {{found}}, not from {{tree}}")
-runpy.run_module("registry", run_name="__main__")
 """
+_RUN = '\nrunpy.run_module("registry", run_name="__main__")'
 
 
 class NoSuchVersion(Exception):
@@ -50,11 +50,11 @@ def compile_packages(tree: Path) -> None:
         compileall.compile_dir(tree / name, quiet=1)
 
 
-def registry_command(tree: Path) -> tuple[str, ...]:
-    """Return the command `registry` of the code in a folder."""
-    return (sys.executable, "-c", _SERVE, str(tree.resolve()))
+def registry_command(tree: Path, prelude: str = "") -> tuple[str, ...]:
+    """Return the command `registry` of a folder's code. ``prelude`` runs first."""
+    return (sys.executable, "-c", _SERVE + prelude + _RUN, str(tree.resolve()))
 
 
-def serve_command(tree: Path) -> tuple[str, ...]:
+def serve_command(tree: Path, prelude: str = "") -> tuple[str, ...]:
     """Return `registry serve` of the code in a folder, for `ReplicaProcess.command`."""
-    return (*registry_command(tree), "serve")
+    return (*registry_command(tree, prelude), "serve")

@@ -9,6 +9,7 @@ from pathlib import Path
 from bench.launchers.cluster import READY_S, ProcessCluster, process_cluster
 from bench.launchers.other_version import serve_command
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.replica import TOP
 from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
 from bench.load.sockets import try_ask
@@ -57,6 +58,7 @@ def secured(
     settings: Mapping[str, str] | None = None,
     tree: Path | None = None,
     arguments: tuple[str, ...] = (),
+    prelude: str = "",
 ) -> Iterator[Peer]:
     """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
     folder = setting.own_folder(SECURED_FOLDER)
@@ -68,7 +70,12 @@ def secured(
     }
     settings = _default_logging() | tokens | tls | dict(settings or {})
     with starting(
-        folder, tree, settings=settings, xds_ports=xds_ports, arguments=arguments
+        folder,
+        tree,
+        settings=settings,
+        xds_ports=xds_ports,
+        arguments=arguments,
+        prelude=prelude,
     ) as cluster:
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
@@ -120,8 +127,12 @@ def starting(
     settings: Mapping[str, str] | None = None,
     xds_ports: Sequence[int] = (),
     arguments: tuple[str, ...] = (),
+    prelude: str = "",
 ) -> Iterator[ProcessCluster]:
-    """Start replicas without waiting for them, so clusters can start together."""
+    """Start replicas without waiting for them, so clusters can start together.
+
+    ``prelude`` is Python code that each replica runs first.
+    """
     folder.mkdir(exist_ok=True)
     given = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning"), **(settings or {})}
     xds = ({"SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{port}"} for port in xds_ports)
@@ -129,8 +140,8 @@ def starting(
         folder, size=size, settings=lambda _: given | next(xds, {}), start=False
     ) as cluster:
         for replica in cluster:
-            if tree is not None:
-                replica.command = serve_command(tree)
+            if tree is not None or prelude:
+                replica.command = serve_command(tree or TOP, prelude)
             replica.arguments = arguments
             replica.start()
         yield cluster

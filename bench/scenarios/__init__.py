@@ -82,6 +82,7 @@ SCENARIOS = {
     "check-https": Scenario("health.https"),
     "check-loop": Scenario("health.loop"),
     "check-rate": Scenario("health.rate"),
+    "check-scale": Scenario("health.scale", peers=("last",)),
     "check-latency": Scenario("health.latency"),
     "lost-zone": Scenario("lost_zone"),
     "leases": Scenario("leases"),

@@ -38,6 +38,8 @@ class Stage(msgspec.Struct, frozen=True):
     url: str | None
     # Says in one line what is under way.
     tell: Callable[[str], None]
+    # The sizes that `--instances` asks for.
+    instances: tuple[int, ...] = ()
 
     @property
     def size(self) -> Size:

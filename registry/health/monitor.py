@@ -7,6 +7,8 @@
     SUSPECT          the other replicas are asked -> most agree: SetStatus unhealthy
                                                   -> else: "unreachable from a only"
 
+A check that passes and changes nothing goes to a worker: see ``standing_orders``.
+
 Each check has its own schedule, judgement and second opinion; ``running_check`` says
 what several mean for their instance. Records of machines are checked like instances.
 
@@ -49,6 +51,7 @@ from registry.health.scheduler import (
     Scheduler,
 )
 from registry.health.second_opinion import SecondOpinion
+from registry.health.standing_orders import StandingOrders, Workers
 from registry.health.thresholds import SOON_S, Judgement, ProbeAction, Step
 from registry.limits.budgets.fair_share import WARNING_SHARE
 from registry.model import Registration, Status
@@ -111,15 +114,17 @@ class HealthMonitor(Listener):
         max_probes: int = MAX_AT_ONCE,
         renewer: HeartbeatBatcher | None = None,
         since_s: Callable[[int], float] = lambda _: 0.0,
+        workers: Workers | None = None,
     ) -> None:
         """``renewer`` is that of the replica's heartbeats, if it takes any.
 
-        ``since_s`` returns the lease time that has passed since a position.
+        ``since_s`` returns the lease time that has passed since a position. ``workers``
+        probe in place of ``prober``.
         """
         self._context = context
         self.since_s = since_s
         self.renewer = renewer or HeartbeatBatcher(context)
-        self.prober = prober
+        self.prober, self.workers = workers or prober, workers
         self.settings = settings
         self.max_probes = self.fitting_probes = max_probes
         # Called for each check that an instance passes. It must not block or raise.
@@ -162,7 +167,7 @@ class HealthMonitor(Listener):
         """See ``Duties.limit_memory``."""
         self.fitting_probes = min(self.max_probes, BASE_AT_ONCE + spare_probes)
         if self._leadership is not None:
-            self._leadership.scheduler.limit(self.fitting_probes)
+            self._leadership.orders.limit(self.fitting_probes)
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics; zeros while this replica does not lead."""
@@ -171,13 +176,21 @@ class HealthMonitor(Listener):
                 "registry_partly_reachable": 0.0,
                 "registry_health_checks_scheduled": 0.0,
                 "registry_health_checks_under_way": 0.0,
+                "registry_health_checks_delegated": 0.0,
                 "registry_health_check_lag_seconds": 0.0,
                 "registry_health_checks_inconclusive": 0.0,
             }
+        orders, counters = (
+            self._leadership.orders,
+            self._leadership.scheduler.counters(),
+        )
+        counters["registry_health_checks_scheduled"] += len(orders)
+        counters["registry_health_checks_under_way"] += orders.repeating
         return {
             "registry_partly_reachable": float(len(self._leadership.partly)),
             "registry_health_checks_inconclusive": float(len(self._leadership.unseen)),
-            **self._leadership.scheduler.counters(),
+            **counters,
+            "registry_health_checks_delegated": float(len(orders)),
             "registry_health_check_lag_seconds": self._leadership.lag_s,
         }
 
@@ -186,10 +199,10 @@ class HealthMonitor(Listener):
             return []
         used, maximum = min(self._leadership.counts), self.fitting_probes
         places = self._leadership.scheduler.places
-        if (used := min(used, len(places))) < WARNING_SHARE * maximum:
+        if (used := min(used, self._leadership.probes)) < WARNING_SHARE * maximum:
             return [LimitUse("checks", used, maximum)]
         family = places.largest()
-        share = round(family.weight / len(places), 2)
+        share = round(family.weight / self._leadership.probes, 2)
         return [LimitUse("checks", used, maximum, "services", family.pattern, share)]
 
     def problems(self) -> tuple[str, ...]:
@@ -250,6 +263,9 @@ class Leadership:
             monitor.fitting_probes,
             RunningCheck.holder,
         )
+        self.orders = StandingOrders(
+            self, self.scheduler, monitor.workers, self._clock, monitor.fitting_probes
+        )
         # The probes in flight at the last looks.
         self.counts = deque([0], LASTING_LOOKS)
         self.opinions = SecondOpinion(context, self, monitor.max_probes)
@@ -261,7 +277,12 @@ class Leadership:
     def lag_s(self) -> float:
         """How late checks begin, including those that are not entered yet."""
         lag_s = max(self.scheduler.lag_s, self._clock.now_s() - self._unentered_s)
-        return lag_s + self._monitor.prober_lag_s()
+        return max(lag_s, self.orders.lag_s) + self._monitor.prober_lag_s()
+
+    @property
+    def probes(self) -> int:
+        """The number of probes in flight."""
+        return len(self.scheduler.places) + self.orders.repeating
 
     def postpones(self, lease: Lease) -> bool:
         """True if a due lease must not end yet, as its checks may still renew it.
@@ -277,6 +298,8 @@ class Leadership:
             slot = self._catalog.instances.slot_of(lease.registration)
             return slot.ids[-1] == lease.registration.service_id
         for checked in checks:
+            if checked.order:  # Its worker's passes are overdue.
+                checked.has_run = False
             if not checked.has_run and not checked.judgement.failures:
                 self._probe_within(checked, 0.0)
         return any(checked.is_renewing or not checked.has_run for checked in checks)
@@ -304,6 +327,7 @@ class Leadership:
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.scheduler.run())
+            group.create_task(self.orders.run())
             group.create_task(self._statuses.run())
             group.create_task(self._stale_statuses.run())
             group.create_task(self.opinions.run())
@@ -326,6 +350,7 @@ class Leadership:
         The garbage collector would free those late, or never if they are frozen.
         """
         self.scheduler.clear()
+        self.orders.close()
         _empty_in_steps(self._checks)
         vars(self).clear()
 
@@ -333,7 +358,7 @@ class Leadership:
         """Count the probes, and keep the leases of instances whose checks must wait."""
         while True:
             await asyncio.sleep(LOOK_EACH_S)
-            self.counts.append(len(self.scheduler.places))
+            self.counts.append(self.probes)
             now_s = self._clock.now_s()
             waiting = self.scheduler.due_before(now_s - LOOK_EACH_S)
             waiting += self.opinions.asked_before(now_s - OPINIONS_S)
@@ -400,6 +425,7 @@ class Leadership:
             self.opinions.withdraw(checked)
             self.lenient.forget(checked)
             self.scheduler.drop(checked)
+            self.orders.drop(checked)
         if slot is None:
             return
         formers = {c.plan.check_id: c.judgement for c in checks}
@@ -420,6 +446,7 @@ class Leadership:
         for checked in checks:
             status = stored_status(checked.plan.check_id, slot, failing).status
             judgement = checked.judgement
+            self.orders.recall(checked)
             if judgement.follow(status, is_expired=lease.expired, now_s=now_s):
                 self._probe_within(checked, self._retry_s(checked, judgement.soon_s))
 
@@ -485,10 +512,12 @@ class Leadership:
         else:
             self._seen(checked)
         checked.result = result if plan.check_id or not result.passed else None
+        found = result
         if plan.check_id and len(self._checks[checked.key]) > 1:
             result = replace(result, cause=with_check_id(plan.check_id, result.cause))
         step = checked.judgement.observe(result, now_s)
-        self._enter(checked, started_s + self._delay_s(checked, step) - now_s)
+        due_s = started_s + self._delay_s(checked, step)
+        self._enter(checked, due_s - now_s)
         if result.passed:
             self.partly.pop(checked, None)
             self.opinions.withdraw(checked)
@@ -497,6 +526,9 @@ class Leadership:
             self._passed(checked, slot, step)
             self._store_change(checked, slot, Status.HEALTHY)
             self._monitor.on_passed(slot.key)
+            if self.orders.has_room and self._is_settled(checked, slot):
+                jitter = 0.0 if plan.is_strict else JITTER * self._context.random()
+                self.orders.give(checked, found, due_s, plan.interval_s * (1 - jitter))
             return
         self._renewals.failed(checked)
         self._statuses.withdraw(checked, but=Status.UNHEALTHY)
@@ -507,6 +539,25 @@ class Leadership:
             if checked.judgement.is_expired and self._catalog.rules.replacements:
                 self._store_silence(checked, slot, result)
             self._store_change(checked, slot, Status.UNHEALTHY)
+
+    def _is_settled(self, checked: RunningCheck, slot: Slot) -> bool:
+        """True if the same pass again would call for nothing but ``passed_again``."""
+        judgement = checked.judgement
+        if judgement.is_expired or judgement.status is not Status.HEALTHY:
+            return False
+        return slot.status is Status.HEALTHY and not any(
+            one.fails_here or self._statuses.is_pending(one)
+            for one in self._checks[checked.key]
+        )
+
+    def passed_again(self, checked: RunningCheck, at_s: float, took_s: float) -> None:
+        """Act on a pass of a standing order."""
+        checked.has_run = True
+        observer = self._context.observer
+        observer.observe_check(kind=checked.plan.kind, passed=True, latency_s=took_s)
+        checked.judgement.passed_again(at_s)
+        self._prove_life(checked)
+        self._monitor.on_passed(checked.key[:3])
 
     def _store_silence(
         self, checked: RunningCheck, slot: Slot, result: ProbeResult
@@ -546,11 +597,10 @@ class Leadership:
 
     def _prove_life(self, checked: RunningCheck) -> None:
         """Renew the lease, unless another check of the instance is failing."""
-        if not any(
-            other is not checked and other.fails_here and other not in self.partly
-            for other in self._checks[checked.key]
-        ):
-            self._renewals.passed(checked)
+        for other in self._checks[checked.key]:
+            if other is not checked and other.fails_here and other not in self.partly:
+                return
+        self._renewals.passed(checked)
 
     def _overlook_failure(
         self, checked: RunningCheck, slot: Slot, started_s: float
@@ -685,6 +735,7 @@ class Leadership:
     def _probe_within(self, checked: RunningCheck, delay_s: float) -> None:
         due_s, is_ailing = self._clock.now_s() + delay_s, checked.judgement.is_ailing
         self.scheduler.probe_by(checked, due_s, is_ailing=is_ailing)
+        self.orders.recall(checked, due_s)
 
     def _enter(self, checked: RunningCheck, delay_s: float) -> None:
         due_s = self._clock.now_s() + max(0.0, delay_s)

@@ -68,6 +68,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     # True once the first probe has ended, and so has any question that it led to. A
     # renewal that fails resets it.
     has_run: bool = False
+    # The number of its standing order, or 0.
+    order: int = 0
 
     def service(self) -> str:
         """Return the name under which the check is shown."""

@@ -190,6 +190,11 @@ class Scheduler(Generic[Key]):
             "registry_health_check_lag_seconds": self.lag_s,
         }
 
+    def fail(self, defect: Exception) -> None:
+        """Make ``run`` raise an exception that a callback has met."""
+        self._defects.append(defect)
+        self._wake.set()
+
     async def run(self) -> None:
         """Probe until cancelled."""
         try:
@@ -287,8 +292,7 @@ class Scheduler(Generic[Key]):
             result = DEFECT if probe.cancelled() else probe.result()
             self._owner.probed(key, result, started_s)
         except Exception as defect:
-            self._defects.append(defect)
-            self._wake.set()
+            self.fail(defect)
 
     def _group_tick(self, due_s: float) -> int:
         """Return the tick of the group that a check joins, or else its own."""

@@ -190,6 +190,11 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
             return self._unknown(result, is_ending=is_ending)
         return self._failed(result, now_s, is_ending=is_ending)
 
+    def passed_again(self, at_s: float) -> None:
+        """Like ``observe``, for one more pass of a healthy check."""
+        self._seen_s = self._life_s = at_s
+        self.passes += 1
+
     def last_renewed(self, at_s: float) -> None:
         """The lease is older than usual if the former leader's probes failed, too."""
         self._life_s = min(self._life_s, at_s)

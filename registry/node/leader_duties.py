@@ -27,6 +27,7 @@ from registry.health.open_ports import OpenPorts
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import SilentSyncs
+from registry.health.standing_orders import Workers
 from registry.ports import Prober
 from registry.protocols import machine_of
 from registry.replication.context import ReplicaContext
@@ -52,11 +53,11 @@ class Duties(Listener):
         prober: Prober,
         settings: CheckSettings,
         max_probes: int = MAX_AT_ONCE,
-        check_prober: Prober | None = None,
+        workers: Workers | None = None,
     ) -> None:
         """``max_probes`` limits the probes that run at the same time.
 
-        ``check_prober`` makes the leader's scheduled checks in place of ``prober``.
+        ``workers`` make the leader's scheduled checks in place of ``prober``.
         """
         self._catalog = context.catalog
         self._clock = context.clock
@@ -74,11 +75,12 @@ class Duties(Listener):
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
             context,
-            check_prober or prober,
+            prober,
             settings,
             max_probes,
             self.heartbeats,
             self._expiry.since_s,
+            workers,
         )
         self._expiry.awaits_checks = self.monitor.postpones
         self._ports = OpenPorts(context, prober, max(1, max_probes // NEW_SHARE))

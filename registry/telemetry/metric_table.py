@@ -353,6 +353,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
+        "registry_health_checks_delegated": (GAUGE, "Passing checks that workers repeat"
+            " by themselves"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
             " check has waited"),

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 Simulate = Callable[..., str]
 
 DEADLINE_S = 900
-# The workloads whose seeds are cheap get more than four.
+# The workloads whose seeds are cheap get more than four, and variants of others fewer.
 SEEDS = {
     "lists": 20,
     "catalog": 20,
@@ -33,6 +33,8 @@ SEEDS = {
     "outages": 8,
     "keys": 8,
     "locks": 5,
+    "workers": 2,
+    "named-workers": 2,
 }
 
 

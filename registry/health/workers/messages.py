@@ -9,6 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from registry.health.probes.resolver import Resolution
+from registry.health.standing_orders import Pass, Returned, StandingOrder
 from registry.ports import ProbeResult, ProbeTarget
 
 _LENGTH_BYTES = 4
@@ -16,8 +17,30 @@ _LENGTH_BYTES = 4
 T = TypeVar("T")
 
 
+class Instructions(msgspec.Struct, gc=False):
+    """Changes to a worker's standing orders. They apply in the order of the fields."""
+
+    ends_all: bool = False
+    orders: list[StandingOrder] = []
+    recalled: list[int] = []
+    # The worker's share of ``Workers.room``.
+    room: int = 0
+
+
+class Progress(msgspec.Struct, gc=False):
+    """What has become of a worker's standing orders since its last report."""
+
+    passes: list[Pass] = []
+    returned: list[Returned] = []
+    # The ``ProbeTarget.work`` of the probes that have begun.
+    work: int = 0
+    # The probes that are in flight now, and whether another one could begin.
+    repeating: int = 0
+    has_room: bool = True
+
+
 class Order(msgspec.Struct, gc=False):
-    """From the leader, which gives each probe a number."""
+    """From the leader, which gives each probe a number. One comes in each tick."""
 
     probes: list[tuple[int, ProbeTarget]]
     cancelled: list[int]
@@ -27,6 +50,7 @@ class Order(msgspec.Struct, gc=False):
     kept_share: float
     # How many TLS connections all workers together may keep.
     max_kept_tls: int
+    standing: Instructions
 
 
 class Report(msgspec.Struct, gc=False):
@@ -42,6 +66,7 @@ class Report(msgspec.Struct, gc=False):
     lag_s: float
     # By `time.monotonic`, which all processes share.
     sent_s: float
+    standing: Progress
 
 
 def framed(message: msgspec.Struct) -> bytes:

@@ -8,6 +8,7 @@
    check's next probe: a second inconclusive result would raise an alert.
 4. The leader collects the answers of the name server, and sends them with the probes.
    So a check that moves to another process during a DNS outage keeps its old answer.
+5. Workers repeat passing checks by themselves: see ``standing_orders``.
 """
 
 import asyncio
@@ -22,6 +23,7 @@ import structlog
 
 from registry.health.probes.resolver import Resolver
 from registry.health.scheduler import MAX_AT_ONCE
+from registry.health.standing_orders import StandingOrder, StandingOrders
 from registry.health.workers.backlog import Backlog
 from registry.health.workers.count import WorkerCount
 from registry.health.workers.process import TICK_S, Answer, Program, WorkerProcess
@@ -46,7 +48,7 @@ log = structlog.get_logger()
 
 
 class WorkerPool:
-    """A ``Prober``. It has workers only while ``run`` runs."""
+    """The leader's ``Workers``. It has processes only while ``run`` runs."""
 
     def __init__(
         self,
@@ -64,6 +66,8 @@ class WorkerPool:
         self.spare_bytes = inf
         self._workers: dict[WorkerProcess, asyncio.Task[None]] = {}
         self._ready: list[WorkerProcess] = []
+        self.standing: StandingOrders | None = None
+        self.room = 0
         self._numbers = count()
         self._repeats = Backlog(REPEAT_BURST)
         self._lost: set[ProbeTarget] = set()
@@ -79,10 +83,35 @@ class WorkerPool:
         self._work += target.work
         if self._lost and target in self._lost:
             self._lost.remove(target)
-        elif ready := self._ready:
-            worker = ready[hash((target.host, target.port)) % len(ready)]
+        elif self._ready:
+            worker = self._worker_of(target.host, target.port)
             return worker.probe(next(self._numbers), target)
         return self._local.probe(target)
+
+    @property
+    def take_orders(self) -> bool:
+        return bool(self._ready) and all(worker.has_room for worker in self._ready)
+
+    @property
+    def repeating(self) -> int:
+        return sum([worker.repeating for worker in self._ready])
+
+    def stand(self, order: StandingOrder) -> None:
+        worker = self._worker_of(order.target.host, order.target.port)
+        worker.instructions().orders.append(order)
+
+    def recall(self, number: int, host: str, port: int) -> None:
+        if self._ready:
+            self._worker_of(host, port).instructions().recalled.append(number)
+
+    def end_orders(self) -> None:
+        for worker in self._ready:
+            worker.end_orders()
+        if self.standing is not None:
+            self.standing.all_ended()
+
+    def _worker_of(self, host: str, port: int) -> WorkerProcess:
+        return self._ready[hash((host, port)) % len(self._ready)]
 
     async def run(self) -> None:
         """Follow the load until cancelled; then the workers retire."""
@@ -143,7 +172,8 @@ class WorkerPool:
             "registry_health_worker_cpu_seconds_total": self._cpu_s,
         }
 
-    def _used_cpu(self, cpu_s: float) -> None:
+    def count_use(self, cpu_s: float, work: int) -> None:
+        self._work += work
         self._cpu_s += cpu_s
 
     def _measure_cost(self) -> None:
@@ -165,9 +195,7 @@ class WorkerPool:
                 self._workers[worker].cancel()
         # One in each tick, as a start briefly blocks the loop.
         if len(staying) < wanted and time.monotonic() >= self._failed_s + self._pause_s:
-            worker = WorkerProcess(
-                self._resolver, self._share_out, self._recover, self._used_cpu
-            )
+            worker = WorkerProcess(self._resolver, self)
             task = self._workers[worker] = asyncio.create_task(self._employ(worker))
             task.add_done_callback(lambda _: self._workers.pop(worker))
 
@@ -189,17 +217,19 @@ class WorkerPool:
             restart_in_s=self._pause_s,
         )
 
-    def _share_out(self) -> None:
+    def share_out(self) -> None:
         ready = [worker for worker in self._workers if worker.is_ready]
         if bool(ready) != bool(self._ready):
             self._keep_share(0.0 if ready else 1.0)
             self._measured_from = self._work, self._cpu_s
+        if ready != self._ready:
+            self.end_orders()
         self._ready = ready
         for worker in ready:
             worker.kept_share = 1 / len(ready)
             worker.unsent_hosts = list(self._resolver.of_redirects)
 
-    def _recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
+    def recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
         if answer.done():
             return
         if target.may_be_repeated:

@@ -8,14 +8,23 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from typing import NamedTuple
+from functools import partial
+from math import ceil
+from typing import NamedTuple, Protocol, TypeVar
 
 import orjson
 import structlog
 
 from registry.health.probes.prober import MAX_KEPT
 from registry.health.probes.resolver import Resolver
-from registry.health.workers.messages import Order, Report, framed, receive
+from registry.health.standing_orders import StandingOrders
+from registry.health.workers.messages import (
+    Instructions,
+    Order,
+    Report,
+    framed,
+    receive,
+)
 from registry.ports import ProbeResult, ProbeTarget
 
 # Silence is counted in the leader's own ticks, so a leader that stood still blames no
@@ -24,6 +33,8 @@ TICK_S = 0.25
 SILENT_TICKS, STARTING_TICKS = 8, 120
 # The results that are handed over in one turn of the loop, and more once they are late.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
+# So many passes of standing orders cost as much as one result.
+PASSES_PER_RESULT = 4
 REAP_EACH_S = 0.01
 # If processor time is short, a worker gets a third as much as its leader. A starved
 # leader would cause an election, and the next one would start workers again.
@@ -31,6 +42,7 @@ NICER = 5
 MAX_TRACEBACK_CHARS = 2_000
 
 Answer = asyncio.Future[ProbeResult]
+T = TypeVar("T")
 
 log = structlog.get_logger()
 
@@ -43,22 +55,32 @@ class Program(NamedTuple):
     setup: bytes
 
 
-class WorkerProcess:
-    """Invariant: each probe gets its result, is cancelled, or goes to ``lost``."""
+class Pool(Protocol):
+    """What a worker needs from its pool."""
 
-    def __init__(
-        self,
-        resolver: Resolver,
-        changed: Callable[[], None],
-        lost: Callable[[int, ProbeTarget, Answer], None],
-        used_cpu: Callable[[float], None],
-    ) -> None:
-        """``changed`` is called when ``is_ready`` may have changed."""
+    standing: StandingOrders | None
+    room: int
+
+    def share_out(self) -> None:
+        """Note that ``is_ready`` of a worker may have changed."""
+
+    def recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
+        """Take over a probe that a worker has lost."""
+
+    def count_use(self, cpu_s: float, work: int) -> None:
+        """Add a worker's processor time, and the work of its standing orders."""
+
+
+class WorkerProcess:
+    """Invariant: each probe gets its result, is cancelled, or goes to ``recover``."""
+
+    def __init__(self, resolver: Resolver, pool: Pool) -> None:
         self._loop = asyncio.get_running_loop()
-        self._resolver = resolver
-        self._changed, self._lost, self._used_cpu = changed, lost, used_cpu
+        self._resolver, self._pool = resolver, pool
         self._probes: dict[int, tuple[ProbeTarget, Answer]] = {}
         self._unsent: list[tuple[int, ProbeTarget]] = []
+        self._instructions = Instructions()
+        self._will_send = False
         self._writer: asyncio.StreamWriter
         self._ticks_left = STARTING_TICKS
         # Why it failed, if more is known than its exit code.
@@ -66,18 +88,27 @@ class WorkerProcess:
         self.pid = 0
         self.is_ready = self.is_leaving = False
         self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
-        self.lag_s = 0.0
+        self.lag_s, self.repeating, self.has_room = 0.0, 0, False
         # The next order carries their addresses, beside those of its probes.
         self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
         """Order a probe. Those of one turn of the loop go into one message."""
-        if not self._unsent:
-            self._loop.call_soon(self._send, [])
+        self._send_soon()
         answer = self._loop.create_future()
         self._unsent.append((number, target))
         self._probes[number] = target, answer
         return answer
+
+    def instructions(self) -> Instructions:
+        """Return the part of the next message that is about standing orders."""
+        self._send_soon()
+        return self._instructions
+
+    def end_orders(self) -> None:
+        """Make it forget its standing orders, including those not sent yet."""
+        self._instructions = Instructions(ends_all=True)
+        self._send_soon()
 
     def retire(self) -> None:
         """Take no more probes, and end after those in flight."""
@@ -87,7 +118,7 @@ class WorkerProcess:
             self._send([])
         self.is_ready, self.is_leaving = False, True
         self._ticks_left = min(self._ticks_left, SILENT_TICKS)
-        self._changed()
+        self._pool.share_out()
 
     async def run(self, program: Program) -> str:
         """Run the process until it ends, and return why. Cancelling kills it."""
@@ -108,9 +139,9 @@ class WorkerProcess:
             finally:
                 process.kill()
                 self.is_ready = False
-                self._changed()
+                self._pool.share_out()
                 for number, probe in self._probes.items():
-                    self._lost(number, *probe)
+                    self._pool.recover(number, *probe)
                 while (code := process.poll()) is None:
                     await asyncio.sleep(REAP_EACH_S)
         ended = f"signal {-code}" if code < 0 else f"exit code {code}"
@@ -130,7 +161,7 @@ class WorkerProcess:
                 _, unfinished = await asyncio.wait(reading, timeout=TICK_S)
                 if not unfinished:
                     return
-                self._drop_cancelled()
+                self._send(self._drop_cancelled())
                 if self.is_leaving and not self._probes:
                     self._writer.close()
             self._reason = "It did not answer, so it was killed"
@@ -138,51 +169,78 @@ class WorkerProcess:
             for task in reading:
                 task.cancel()
 
-    def _drop_cancelled(self) -> None:
+    def _drop_cancelled(self) -> list[int]:
         """Looking now and then costs less than a callback for each probe."""
-        if numbers := [n for n, (_, answer) in self._probes.items() if answer.done()]:
-            for number in numbers:
-                del self._probes[number]
-            self._send(numbers)
+        numbers = [n for n, (_, answer) in self._probes.items() if answer.done()]
+        for number in numbers:
+            del self._probes[number]
+        return numbers
+
+    def _send_soon(self) -> None:
+        if not self._will_send:
+            self._will_send = True
+            self._loop.call_soon(self._send, [])
 
     def _send(self, cancelled: list[int]) -> None:
-        probes, self._unsent = self._unsent, []
+        probes, self._unsent, self._will_send = self._unsent, [], False
+        standing, self._instructions = self._instructions, Instructions()
+        standing.room = ceil(self._pool.room * self.kept_share)
         if not self._writer.is_closing():
             names = self._resolver.known(target.host for _, target in probes)
+            names |= self._resolver.known(one.target.host for one in standing.orders)
             names |= self._resolver.known(self.unsent_hosts)
             self.unsent_hosts = []
-            order = Order(probes, cancelled, names, self.kept_share, self.max_kept_tls)
+            share, max_tls = self.kept_share, self.max_kept_tls
+            order = Order(probes, cancelled, names, share, max_tls, standing)
             self._writer.write(framed(order))
 
     async def _take_reports(self, reader: asyncio.StreamReader) -> None:
         with suppress(EOFError, OSError):
             report = await receive(reader, Report)
             self.is_ready = not self.is_leaving
-            self._changed()
+            self._pool.share_out()
             while True:
                 self.lag_s, self._ticks_left = report.lag_s, SILENT_TICKS
-                self._used_cpu(report.cpu_s)
+                self.repeating = report.standing.repeating
+                self.has_room = report.standing.has_room
+                self._pool.count_use(report.cpu_s, report.standing.work)
                 self._resolver.learn(report.names)
                 await self._hand_over(report)
                 report = await receive(reader, Report)
 
     async def _hand_over(self, report: Report) -> None:
-        results = report.results
-        while results:
-            is_late = time.monotonic() - report.sent_s > HURRY_AFTER_S
-            count = HURRIED_SLICE if is_late else SLICE
-            for number, result in results[:count]:
-                if (probe := self._probes.pop(number, None)) is None:
-                    continue
-                target, answer = probe
-                if result is None:
-                    self._lost(number, target, answer)
-                elif not answer.done():
-                    answer.set_result(result)
-            del results[:count]
+        in_slices, progress = partial(self._in_slices, report.sent_s), report.standing
+        await in_slices(report.results, self._take_results)
+        if (standing := self._pool.standing) is not None:
+            standing.share_room()
+            await in_slices(progress.passes, standing.take_passes, PASSES_PER_RESULT)
+            await in_slices(progress.returned, standing.take_back)
+
+    async def _in_slices(
+        self,
+        sent_s: float,
+        items: list[T],
+        take: Callable[[list[T]], None],
+        factor: int = 1,
+    ) -> None:
+        while items:
+            is_late = time.monotonic() - sent_s > HURRY_AFTER_S
+            count = factor * (HURRIED_SLICE if is_late else SLICE)
+            take(items[:count])
+            del items[:count]
             self._ticks_left = SILENT_TICKS
-            if results:
+            if items:
                 await asyncio.sleep(0)
+
+    def _take_results(self, results: list[tuple[int, ProbeResult | None]]) -> None:
+        for number, result in results:
+            if (probe := self._probes.pop(number, None)) is None:
+                continue
+            target, answer = probe
+            if result is None:
+                self._pool.recover(number, target, answer)
+            elif not answer.done():
+                answer.set_result(result)
 
     async def _relay_log(self, lines: asyncio.StreamReader) -> None:
         while not (lines.at_eof() or lines.exception()):

@@ -3,14 +3,17 @@
 import asyncio
 import time
 from functools import partial
+from itertools import count
+from math import inf
 
 from msgspec.structs import replace
 
 from registry.health.guarded_prober import GuardedProber
 from registry.health.probes.prober import TableProber
 from registry.health.probes.resolver import Resolution
-from registry.health.workers.backlog import Backlog
+from registry.health.workers.backlog import Backlog, Probing
 from registry.health.workers.messages import Order, Report, framed, receive
+from registry.health.workers.repeater import Repeater
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
 BURST = 64
@@ -23,7 +26,7 @@ BEAT_S = 0.05
 
 
 class Worker:
-    """It must be created in a running loop."""
+    """The ``Process`` of its repeater. It must be created in a running loop."""
 
     def __init__(self, prober: TableProber, clock: Clock) -> None:
         self._loop = asyncio.get_running_loop()
@@ -35,10 +38,15 @@ class Worker:
         self._results: list[tuple[int, ProbeResult | None]] = []
         self._must_report = asyncio.Event()
         self._gathering: asyncio.TimerHandle | None = None
+        self._report_at_s = inf
         self._beating: asyncio.TimerHandle | None = None
         self._awake_s = time.monotonic()
         # How long the loop has stood still or was idle altogether.
         self._stalled_s = 0.0
+        self.running = 0
+        self._repeater = Repeater(self, clock)
+        # For the probes of standing orders. The leader's numbers are not negative.
+        self._own_numbers = count(-1, -1)
 
     async def run(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -47,6 +55,7 @@ class Worker:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._report(writer))
+                group.create_task(self._repeater.scheduler.run())
                 await self._take_orders(reader)
         except* (EOFError, OSError):
             pass
@@ -62,28 +71,48 @@ class Worker:
             self._prober.resolver.learn(order.names)
             for number, target in order.probes:
                 self._backlog.add(
-                    number, target.work, partial(self._probe, number, target)
+                    number, target.work, partial(self._answer, number, target)
                 )
             for number in order.cancelled:
                 self._backlog.cancel(number)
+            self._repeater.follow(order.standing)
 
-    async def _probe(self, number: int, target: ProbeTarget) -> None:
+    def queue(self, work: int, probing: Probing) -> None:
+        self._backlog.add(next(self._own_numbers), work, probing)
+
+    async def _answer(self, number: int, target: ProbeTarget) -> None:
+        result = await self.probe(target)
+        self._results.append((number, result))
+        if len(self._backlog) == 1:  # This was the last probe of its group.
+            self._must_report.set()
+        else:
+            self.report_within(GATHER_S)
+
+    async def probe(self, target: ProbeTarget) -> ProbeResult | None:
         if target.kind == "grpc":  # The import must not use up the time-out.
             await self._prober.load_grpc()
         if self._beating is None:
             self._beat()
         began_s, stalled_s = self._note_time(), self._stalled_s
-        result = await self._guarded.probe(target)
+        self.running += 1
+        try:
+            result = await self._guarded.probe(target)
+        finally:
+            self.running -= 1
         result = replace(result, took_s=self._note_time() - began_s)
         # A stall takes time from the target even if it ends before the time-out.
         has_stalled = self._stalled_s - stalled_s > target.timeout_s / 4
         is_valid = result.passed or not (has_stalled or result.is_inconclusive)
-        self._results.append((number, result if is_valid else None))
-        if len(self._backlog) == 1:  # This was the last probe of its group.
+        if len(self._backlog) == 1:
             self._stop_beating()
-            self._must_report.set()
-        elif self._gathering is None:
-            self._gathering = self._loop.call_later(GATHER_S, self._must_report.set)
+        return result if is_valid else None
+
+    def report_within(self, wait_s: float) -> None:
+        if (at_s := self._loop.time() + wait_s) < self._report_at_s:
+            if self._gathering is not None:
+                self._gathering.cancel()
+            self._report_at_s = at_s
+            self._gathering = self._loop.call_later(wait_s, self._must_report.set)
 
     def _note_time(self) -> float:
         now_s = time.monotonic()
@@ -107,15 +136,15 @@ class Worker:
         cpu_s = time.process_time()
         while True:
             self._must_report.clear()
-            if self._gathering is not None:
-                self._gathering.cancel()
-            results, self._results, self._gathering = self._results, [], None
+            self._report_at_s = inf
+            self.report_within(REPORT_EACH_S)
+            results, self._results = self._results, []
             before_s, cpu_s = cpu_s, time.process_time()
             now_s = time.monotonic()
-            used_s, lag_s = cpu_s - before_s, self._backlog.lag_s
-            writer.write(framed(Report(results, self._names, used_s, lag_s, now_s)))
+            lag_s = self._backlog.lag_s + self._repeater.scheduler.lag_s
+            used_s, progress = cpu_s - before_s, self._repeater.take_progress()
+            report = Report(results, self._names, used_s, lag_s, now_s, progress)
+            writer.write(framed(report))
             self._names.clear()
             await writer.drain()
-            alive = self._loop.call_later(REPORT_EACH_S, self._must_report.set)
             await self._must_report.wait()
-            alive.cancel()

@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -47,6 +48,11 @@ def test_worker_checks_is_replaced_and_dies_with_its_replica(tmp_path: Path) -> 
             worker = worker_of(url, replica.pid)
             os.kill(worker, signal.SIGTERM)
             os.kill(worker, signal.SIGINT)
+            delegated = partial(metric, url, "registry_health_checks_delegated")
+            wait_until(delegated, "a standing order")
+            made = partial(metric, url, "registry_health_checks_total")
+            before = made()
+            wait_until(lambda: made() > before, "a pass of the order")
             assert listed(url, "web") == {own}
         wait_until(lambda: not listed(url, "web"), "the outage")
 

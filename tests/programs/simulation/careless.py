@@ -43,6 +43,7 @@ from registry.health.leases.sessions.lock_expiry import LockExpiry
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
+from registry.health.workers import repeater
 from registry.http.access.admission import Admission
 from registry.http.access.cluster_tokens import ClusterTokens
 from registry.http.access.managing.manager import TokenManager
@@ -164,6 +165,11 @@ def _checks_prove_nothing() -> None:
         """Forget it."""
 
     _replace(CheckRenewals, "passed", passed)
+
+
+def _trusts_standing_orders() -> None:
+    """A worker that reports a pass whatever its probe has found."""
+    _replace(repeater, "_is_expected", lambda *_: True)
 
 
 def _takes_time_for_over() -> None:
@@ -705,6 +711,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "counts-overloads": (_counts_overloads, "overloads"),
     "asks-no-other": (_asks_no_other, "leases"),
     "checks-prove-nothing": (_checks_prove_nothing, "leases"),
+    "trusts-standing-orders": (_trusts_standing_orders, "workers"),
     "takes-nothing-over": (_takes_nothing_over, "leases"),
     "takes-time-for-over": (_takes_time_for_over, "calls"),
     "hands-out-late": (_hands_out_late, "calls"),

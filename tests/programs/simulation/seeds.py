@@ -52,6 +52,7 @@ from tests.programs.simulation.sync_clients import SyncWorkload
 from tests.programs.simulation.token_clients import TokenWorkload, draw_for_tokens
 from tests.programs.simulation.token_replica import TokenReplica
 from tests.programs.simulation.versions import FIRST
+from tests.programs.simulation.worker_duties import WorkerDuties
 from tests.programs.simulation.world import Result, World
 from tests.support.simulation.host import MakeReplica, ReplicaPort
 
@@ -94,9 +95,9 @@ def check_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
 
 
-def instance_stage() -> Stage:
+def instance_stage(make_duties: Callable[..., Duties] = Duties) -> Stage:
     """Make the stage of one run with duties, separate instances and machines."""
-    parts = LeaseStage(make_workload=InstanceWorkload)
+    parts = LeaseStage(make_duties, InstanceWorkload)
     return Stage(
         parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_instances
     )
@@ -169,6 +170,8 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "leases": lease_stage,
     "checks": check_stage,
     "instances": instance_stage,
+    "workers": partial(lease_stage, WorkerDuties),
+    "named-workers": partial(instance_stage, partial(WorkerDuties, fails=False)),
     "syncs": sync_stage,
     "links": link_stage,
     "outages": outage_stage,
@@ -196,6 +199,8 @@ POLICY_WORKLOADS = frozenset(
         "leases",
         "checks",
         "instances",
+        "workers",
+        "named-workers",
         "links",
         "outages",
         "lenient",

@@ -18,10 +18,12 @@ from structlog.testing import capture_logs
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import refusing_port
 from registry.config.settings import HealthCheckConfig
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.monitor import HealthMonitor
 from registry.health.workers import pool, process
 from registry.health.workers.count import WORKER_BYTES, WorkerCount
 from registry.health.workers.pool import LOST
-from registry.model import NamedCheck
+from registry.model import Check, NamedCheck
 from registry.node.check_memory import CheckMemory
 from registry.node.check_worker import program_of, setup_of
 from registry.node.memory_keeper import MemoryKeeper
@@ -33,7 +35,9 @@ from tests.integration.registry.health.workers.pools import (
     beginning_with,
     staffed,
 )
+from tests.support.registrations import register_command
 from tests.support.until import until
+from tests.unit.registry.health import world as checking
 from tests.unit.registry.routing.traffic.figures_world import World
 
 pytestmark = pytest.mark.slow
@@ -98,6 +102,37 @@ async def test_lost_probes_are_repeated_unless_they_change_something(harm: int) 
         # Only a worker tells the time. So the next probe cannot be lost, too.
         assert not (await made.pool.probe(post)).took_s
         assert (await made.pool.probe(post)).took_s
+
+
+@pytest.mark.parametrize(
+    "harm",
+    [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.before_release)],
+)
+async def test_standing_order_outlives_its_worker(harm: int) -> None:
+    world = checking.World(settings=CheckSettings(interval_s=0.1, timeout_s=30.0))
+    async with serving() as service, staffed() as made:
+        service.open.set()
+        world.monitor = HealthMonitor(
+            world.context, world.prober, world.settings, workers=made.pool
+        )
+
+        async def is_repeated() -> None:
+            counters = world.monitor.counters
+            await until(lambda: counters()["registry_health_checks_delegated"] == 1)
+            passes = world.observer.checks[True]
+            await until(lambda: world.observer.checks[True] > passes + 2)
+
+        async with world.leading():
+            at = {"host": "127.0.0.1", "port": service.port}
+            await world.propose(register_command("id", check=Check(path="/200"), **at))
+            await is_repeated()
+            os.kill(made.pool.pids()[0], harm)
+            await until(lambda: made.failures == 1)
+            await is_repeated()
+
+            assert made.loads[-1] > 0
+            assert not world.observer.checks[False]
+            assert world.observer.checks[True] <= service.asked["/200"]
 
 
 async def test_worker_finishes_its_probes_before_it_retires() -> None:

@@ -1,0 +1,119 @@
+"""Inside a worker: carries out standing orders. ``standing_orders`` has the rules."""
+
+import asyncio
+from functools import partial
+from math import inf
+from typing import Protocol
+
+from registry.health.guarded_prober import DEFECT
+from registry.health.scheduler import MAX_AT_ONCE, Scheduler
+from registry.health.standing_orders import StandingOrder
+from registry.health.workers.backlog import Probing
+from registry.health.workers.messages import Instructions, Progress
+from registry.ports import Clock, ProbeResult, ProbeTarget
+
+# A leader that sends nothing for so long has stopped, and another one may be checking.
+LEADER_SILENT_S = 2.0
+# A check that is later goes back. Returning it costs the leader more than a short wait.
+MAX_LAG_S = 1.0
+# How long a pass and a returned check may wait for a report.
+PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
+
+
+class Process(Protocol):
+    """The worker around a repeater."""
+
+    # Its probes that have begun, including those without a standing order.
+    running: int
+
+    def queue(self, work: int, probing: Probing) -> None:
+        """Run ``probing`` in turn with the other probes."""
+
+    async def probe(self, target: ProbeTarget) -> ProbeResult | None:
+        """Return None if the probe failed, and that may be the worker's fault."""
+
+    def report_within(self, wait_s: float) -> None:
+        """Send the leader a report soon."""
+
+
+class Repeater:
+    """Invariant: an order waits in the scheduler, is being probed, or was returned."""
+
+    def __init__(self, process: Process, clock: Clock) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._process, self._clock = process, clock
+        self.scheduler: Scheduler[int] = Scheduler(self, self, clock, MAX_AT_ONCE)
+        self._orders: dict[int, StandingOrder] = {}
+        self._probing: set[int] = set()
+        self._room, self._heard_s = 0, -inf
+        self._progress = Progress()
+
+    def follow(self, instructions: Instructions) -> None:
+        """Take a message from the leader."""
+        self._room, self._heard_s = instructions.room, self._clock.now_s()
+        if instructions.ends_all:
+            self._orders.clear()
+            self.scheduler.clear()
+        for order in instructions.orders:
+            self._orders[order.number] = order
+            self.scheduler.enter(order.number, order.due_s, is_ailing=False)
+        for number in instructions.recalled:
+            if self._orders.pop(number, None) and number not in self._probing:
+                self.scheduler.drop(number)
+                self._return(number)
+
+    def take_progress(self) -> Progress:
+        """Return what has happened since the last call."""
+        progress, self._progress = self._progress, Progress()
+        progress.repeating = len(self._probing)
+        progress.has_room = self._process.running < self._room
+        return progress
+
+    def target(self, number: int) -> ProbeTarget | None:
+        if self.scheduler.lag_s > MAX_LAG_S:
+            self._return(number)
+            return None
+        self._probing.add(number)
+        return self._orders[number].target
+
+    def probe(self, target: ProbeTarget) -> asyncio.Future[ProbeResult]:
+        answer, queued_s = self._loop.create_future(), self._clock.now_s()
+        self._process.queue(target.work, partial(self._probe, target, queued_s, answer))
+        return answer
+
+    async def _probe(
+        self, target: ProbeTarget, queued_s: float, answer: asyncio.Future[ProbeResult]
+    ) -> None:
+        now_s, result = self._clock.now_s(), None
+        is_led = now_s < self._heard_s + LEADER_SILENT_S
+        is_in_time = now_s < queued_s + MAX_LAG_S
+        if is_led and is_in_time and self._process.running < self._room:
+            self._progress.work += target.work
+            self._process.report_within(PASS_WAITS_S)
+            result = await self._process.probe(target)
+        if not answer.done():
+            answer.set_result(result or DEFECT)
+
+    def probed(self, number: int, result: ProbeResult, started_s: float) -> None:
+        self._probing.remove(number)
+        order = self._orders.get(number)
+        if order is None or not _is_expected(result, order):
+            # If this worker has found out nothing, the leader orders another probe.
+            self._return(number, started_s, None if result.is_inconclusive else result)
+            return
+        took_s = result.took_s or self._clock.now_s() - started_s
+        self._progress.passes.append((number, started_s, took_s))
+        self.scheduler.enter(number, started_s + order.period_s, is_ailing=False)
+        self._process.report_within(PASS_WAITS_S)
+
+    def _return(
+        self, number: int, started_s: float = 0.0, result: ProbeResult | None = None
+    ) -> None:
+        self._orders.pop(number, None)
+        self._progress.returned.append((number, started_s, result))
+        self._process.report_within(RETURN_WAITS_S)
+
+
+def _is_expected(result: ProbeResult, order: StandingOrder) -> bool:
+    is_same = result.cause == order.cause and result.is_warning == order.is_warning
+    return result.passed and is_same
