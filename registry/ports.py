@@ -6,6 +6,7 @@ from typing import Protocol
 
 import msgspec
 
+from cluster.members import READER_ID as READER_ID
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
 from cluster.state_machine import ChunkEdit as ChunkEdit

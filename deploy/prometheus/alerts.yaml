@@ -1,4 +1,5 @@
 # Prometheus rules for a cluster whose replicas are scraped as job `service-registry`.
+# Read replicas need a job of their own, `service-registry-read`: they have no disk, and one that has gone is no fault.
 # Severity page: act now, also at night. Severity ticket: it can wait until morning.
 # `runbook` names the section of the manual that says what to do. `registry docs PATH` shows it without a network.
 # Alerts of a service also have the label `owner`, and `service_runbook` and `runbook_url`, from its metadata.
@@ -51,6 +52,31 @@ groups:
           summary: "{{ $labels.instance }} has fallen more than 10 s behind the leader, so its answers are old"
           try: Check whether its network, its disk or its processor is too slow.
           runbook: docs/operations/on-call.md#a-replica-lags
+      - alert: RegistryReadReplicaStale
+        # A cluster without a leader has its page already.
+        expr: >-
+          max by (job, instance) (registry_read_replica_has_feeder{job="service-registry-read"} == 0 or registry_raft_caught_up{job="service-registry-read"} == 0
+            or registry_raft_contact_age_seconds{job="service-registry-read"} > 5 or registry_raft_lag_seconds{job="service-registry-read"} > 10)
+          unless on () ALERTS{job="service-registry", alertname="RegistryHasNoLeader"}
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The read replica {{ $labels.instance }} has no feeder or lags, so its answers are old"
+          try: "`registry doctor --url` with its address says why. It holds no data, so you may replace it."
+          runbook: docs/operations/on-call.md#a-read-replica-is-stale
+      - alert: RegistryReadReplicasUnfed
+        # Only those count that have caught up once: the others are not ready, and so have no clients.
+        expr: >-
+          max by (job) (registry_read_replica_has_feeder{job="service-registry-read"} and registry_raft_caught_up{job="service-registry-read"} == 1) == 0
+          unless on () ALERTS{job="service-registry", alertname="RegistryHasNoLeader"}
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: No read replica has a feeder. Their clients get old answers, and their writes and heartbeats fail
+          try: Check that they reach the members' Raft port, and that their read key or certificate matches the members'.
+          runbook: docs/operations/on-call.md#a-read-replica-is-stale
       - alert: RegistryReplicaDown
         expr: up{job="service-registry"} == 0
         for: 2m
@@ -62,7 +88,7 @@ groups:
           runbook: docs/operations/on-call.md#a-replica-is-down
       - alert: RegistryReplicaRestarts
         # A replica whose disk fails exits, and its supervisor restarts it. Between two scrapes nothing else shows that.
-        expr: changes(process_start_time_seconds{job="service-registry"}[1h]) > 3
+        expr: changes(process_start_time_seconds{job=~"service-registry(-read)?"}[1h]) > 3
         labels:
           severity: ticket
         annotations:
@@ -81,7 +107,7 @@ groups:
           runbook: docs/operations/on-call.md#a-replica-does-not-start-or-does-not-become-ready
       - alert: RegistryReplicaDegraded
         # Every problem that a replica knows of itself, except those that have an alert of their own here.
-        expr: registry_degraded{job="service-registry", code!~"leader_silent|lagging|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
+        expr: registry_degraded{job=~"service-registry(-read)?", code!~"leader_silent|lagging|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
         for: 5m
         labels:
           severity: ticket
@@ -92,7 +118,7 @@ groups:
       - alert: RegistryTokensDiffer
         # Each replica compares itself with the peers that it hears, except those before 0.5.0. Only the replicas that differ
         # from most of them alert. A new file needs some minutes to reach all.
-        expr: avg without (peer) (registry_tokens_differ{job="service-registry"}) > 0.5
+        expr: avg without (peer) (registry_tokens_differ{job=~"service-registry(-read)?"}) > 0.5
         for: 10m
         labels:
           severity: ticket
@@ -120,7 +146,7 @@ groups:
           try: Check that replicas run, and that the scrape job is called service-registry.
           runbook: docs/operations/on-call.md#prometheus-knows-no-replica
       - alert: RegistryOutcomesUnknown
-        expr: sum by (instance) (rate(registry_proposals_total{job="service-registry", result="outcome_unknown"}[5m])) > 0
+        expr: sum by (instance) (rate(registry_proposals_total{job=~"service-registry(-read)?", result="outcome_unknown"}[5m])) > 0
         for: 5m
         labels:
           severity: ticket
@@ -171,9 +197,9 @@ groups:
         # The time is lost when all replicas restart, so an alert that has fired also stays until there is a new
         # snapshot. What curl or an older `registry` has read counts, too, although it may not have been stored.
         expr: >-
-          (max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d]) > 0)
+          (max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read") > 0)
           or max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d])))
-          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > time() - 26 * 3600
+          unless max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read")) > time() - 26 * 3600
         labels:
           severity: ticket
         annotations:
@@ -183,7 +209,7 @@ groups:
       - alert: RegistryNeverBackedUp
         expr: >-
           count by (job) (up{job="service-registry"})
-          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > 0
+          unless max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read")) > 0
           unless max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d]))
         for: 1d
         labels:
@@ -202,7 +228,7 @@ groups:
           runbook: docs/operations/on-call.md#strangers-connect-to-the-raft-port
       - alert: RegistryCertificateEnds
         # It stays for a day if the certificate expires and Prometheus can no longer read the metrics.
-        expr: last_over_time(registry_certificate_ends_soon{job="service-registry"}[1d]) > 0
+        expr: last_over_time(registry_certificate_ends_soon{job="service-registry"}[1d]) > 0 or registry_certificate_ends_soon{job="service-registry-read"} > 0
         for: 5m
         labels:
           severity: ticket
@@ -603,8 +629,8 @@ groups:
           runbook: docs/operations/on-call.md#health-checks-run-late
       - alert: RegistryAskedTooMuch
         expr: >-
-          sum by (job, instance) (increase(registry_requests_shed_total{job="service-registry"}[5m])) > 0
-          or increase(registry_connections_refused_total{job="service-registry"}[5m]) > 0
+          sum by (job, instance) (increase(registry_requests_shed_total{job=~"service-registry(-read)?"}[5m])) > 0
+          or increase(registry_connections_refused_total{job=~"service-registry(-read)?"}[5m]) > 0
         for: 5m
         labels:
           severity: ticket
@@ -631,7 +657,7 @@ groups:
           try: Look at what its instances have in common, such as a new version or a slow database; `registry breakers` lists them.
           runbook: docs/operations/on-call.md#every-healthy-instance-is-cut-off
       - alert: RegistryXdsRejected
-        expr: sum by (job, type) (increase(registry_xds_rejections_total{job="service-registry"}[10m])) > 0
+        expr: sum by (job, type) (increase(registry_xds_rejections_total{job=~"service-registry(-read)?"}[10m])) > 0
         labels:
           severity: ticket
         annotations:
@@ -660,7 +686,7 @@ groups:
           runbook: docs/operations/on-call.md#a-token-expires-soon
       - alert: RegistryTokenRefused
         # Unknown tokens are not counted. The wait lets a rollout hand out a new secret.
-        expr: sum by (job) (increase(registry_token_refusals_total{job="service-registry"}[5m])) > 0
+        expr: sum by (job) (increase(registry_token_refusals_total{job=~"service-registry(-read)?"}[5m])) > 0
         for: 10m
         labels:
           severity: ticket
@@ -673,6 +699,8 @@ groups:
         expr: >-
           max by (job, limit) (registry_limit_used{job="service-registry", limit!~"keys|key_bytes|sessions|locks"}
             / (registry_limit_maximum{job="service-registry"} > 0)) >= 0.8
+          or on (limit) max by (job, limit) (registry_limit_used{job="service-registry-read", limit!~"keys|key_bytes|sessions|locks"}
+            / (registry_limit_maximum{job="service-registry-read"} > 0)) >= 0.8
         for: 5m
         labels:
           severity: ticket
@@ -703,7 +731,7 @@ groups:
           try: "Delete keys and sessions only if their owner says that they are unused; the console's page Keys shows the size of each folder, and all sessions."
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
-        expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
+        expr: sum by (job, code) (increase(registry_refusals_total{job=~"service-registry(-read)?", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
         labels:
           severity: page
         annotations:
@@ -713,8 +741,8 @@ groups:
       - alert: RegistryKeyRequestsFail
         # The 500 for an expired session or a wrong TTL counts as 4xx. An election is over before this fires.
         expr: >-
-          sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*", status="5xx"}[2m]))
-          > 0.05 * sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*"}[2m]))
+          sum by (job, instance) (rate(registry_requests_total{job=~"service-registry(-read)?", route=~"/v1/(kv|session|txn).*", status="5xx"}[2m]))
+          > 0.05 * sum by (job, instance) (rate(registry_requests_total{job=~"service-registry(-read)?", route=~"/v1/(kv|session|txn).*"}[2m]))
         for: 5m
         labels:
           severity: ticket
@@ -738,7 +766,7 @@ groups:
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks expire within a minute."
           runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryLocksFull
-        expr: sum by (job) (increase(registry_refusals_total{job="service-registry", code="too_many_locks"}[10m])) > 0
+        expr: sum by (job) (increase(registry_refusals_total{job=~"service-registry(-read)?", code="too_many_locks"}[10m])) > 0
         labels:
           severity: page
         annotations:
@@ -760,7 +788,7 @@ groups:
           try: "File a bug with the output of `GET /metrics`; a restart helps until it is fixed."
           runbook: docs/operations/on-call.md#memory-grows
       - alert: RegistryLogsNotShipped
-        expr: hana_log_oldest_unsent_seconds{job="service-registry"} > 900
+        expr: hana_log_oldest_unsent_seconds{job=~"service-registry(-read)?"} > 900
         labels:
           severity: ticket
         annotations:
@@ -769,9 +797,9 @@ groups:
           runbook: docs/operations/on-call.md#log-lines-do-not-reach-sap-hana
       - alert: RegistryLogsLost
         expr: >-
-          increase(hana_log_dropped_spool_full_total{job="service-registry"}[10m])
-          + increase(hana_log_dropped_queue_full_total{job="service-registry"}[10m])
-          + increase(hana_log_dead_lettered_total{job="service-registry"}[10m]) > 0
+          increase(hana_log_dropped_spool_full_total{job=~"service-registry(-read)?"}[10m])
+          + increase(hana_log_dropped_queue_full_total{job=~"service-registry(-read)?"}[10m])
+          + increase(hana_log_dead_lettered_total{job=~"service-registry(-read)?"}[10m]) > 0
         labels:
           severity: ticket
         annotations:

@@ -5,6 +5,7 @@ every replica, and so finds more.
 """
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.vitals import Vitals
@@ -19,7 +20,15 @@ from registry.wire.findings import Finding
 def cluster_findings(
     view: ClusterView, vitals: Vitals, degraded: Collection[str]
 ) -> Iterator[ClusterFinding]:
-    """Find what is wrong; the worst first. ``degraded`` is about this replica."""
+    """Find what is wrong with the members; the worst first.
+
+    ``degraded`` is about this replica. A read replica speaks for its feeder, and knows
+    nothing about the members without one.
+    """
+    if view.is_reader:
+        if not (view.feeder and view.caught_up):
+            return
+        view, degraded = replace(view, node_id=view.feeder), ()
     lost = [
         m for m in view.members if not rules.is_heard(m.connected, _ms(m.contact_age_s))
     ]
@@ -41,11 +50,14 @@ def cluster_findings(
         yield from _about(member.node_id, finding("unreachable", text))
     for member in heard:
         said = member.condition.degraded if member.condition else ()
-        if rules.LAGGING in (degraded if member.node_id == me else said):
+        if rules.LAGGING in said or (
+            member.node_id == me and rules.LAGGING in degraded
+        ):
             continue  # Its complaint says it.
         if behind := rules.behind(member.node_id, view.lag_of(member)):
             yield from _about(member.node_id, behind)
-    yield from _about("", *rules.other_tokens(me, vitals.same_tokens))
+    same_tokens = {m.node_id: vitals.same_tokens.get(m.node_id) for m in view.members}
+    yield from _about("", *rules.other_tokens(me, same_tokens))
     yield from _about(
         me,
         *rules.complaints(me, degraded, vitals.reasons),

@@ -38,5 +38,6 @@ class Vitals:
     consul_agent_per_machine: bool = False
     has_tokens: bool = False
     cpu_limit: CpuLimit | None = None
-    # Whether each peer has our tokens, by id. Silent and older peers are missing.
+    # Whether each peer and read replica has our tokens, by id; on a read replica, those
+    # of its feeder. Silent and older ones are missing.
     same_tokens: Mapping[str, bool] = field(default_factory=dict)

@@ -295,6 +295,19 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_internal_refusals_total": (COUNTER, "Commands that failed on all"
             " replicas because of a bug"),
     },
+    "Read replicas": {
+        "registry_is_read_replica": (GAUGE, "1 on a read replica, 0 on a member"),
+        "registry_read_replicas": (GAUGE, "Read replicas connected to this member"),
+        "registry_read_replicas_fed": (GAUGE, "Read replicas that this member feeds"),
+        "registry_read_replica_lag": (GAUGE, "Entries that a connected read replica has"
+            " not applied yet", "read_replica"),
+        "registry_read_replica_has_feeder": (GAUGE, "1 while a member feeds this read"
+            " replica"),
+        "registry_read_replica_feeder": (GAUGE, "1 for the member that feeds this read"
+            " replica", "feeder"),
+        "registry_raft_feeder_changes_total": (COUNTER, "Times that this read replica"
+            " got another feeder"),
+    },
     "Between replicas": {
         "registry_raft_divergence_checks_total": (COUNTER, "Comparisons of this"
             " replica's state with the leader's"),

@@ -140,19 +140,28 @@ class Metrics(Counters, Collector):
         yield _number("registry_raft_term", view.term)
         yield _number("registry_raft_is_leader", view.role == "leader")
         yield _number("registry_raft_caught_up", view.caught_up)
-        yield _number("registry_cluster_new", is_new_cluster(view))
+        is_founder = is_new_cluster(view) and not view.is_reader
+        yield _number("registry_cluster_new", is_founder)
         yield _number("registry_raft_applied_index", view.applied_index)
         yield _number("registry_raft_commit_index", view.commit_index)
         yield _number("registry_raft_last_index", view.last_index)
         if view.contact_age_s is not None:
             yield _number("registry_raft_contact_age_seconds", view.contact_age_s)
         yield _number("registry_raft_lag_seconds", view.lag_s)
+        yield _number("registry_is_read_replica", view.is_reader)
+        if view.is_reader:
+            yield _number("registry_read_replica_has_feeder", bool(view.feeder))
+            feeders = {view.feeder: 1} if view.feeder else {}
+            yield _family("registry_read_replica_feeder", feeders)
+            return  # It knows the other replicas only from its feeder.
+        readers = [one for one in view.readers if _answers(one)]
+        yield _number("registry_read_replicas", len(readers))
+        fed = sum(one.feeder == view.node_id for one in readers)
+        yield _number("registry_read_replicas_fed", fed)
+        yield _family("registry_read_replica_lag", _lags(view, readers))
         peers = [m for m in view.members if m.node_id != view.node_id]
         yield _family("registry_raft_peer_up", {p.node_id: _answers(p) for p in peers})
-        # The last known index of a silent peer is old, so its lag would be wrong.
-        lags = {p.node_id: view.lag_of(p) for p in peers if _answers(p)}
-        known = {peer: lag for peer, lag in lags.items() if lag is not None}
-        yield _family("registry_raft_peer_lag", known)
+        yield _family("registry_raft_peer_lag", _lags(view, peers))
 
 
 async def services_text(
@@ -181,6 +190,12 @@ def _answers(peer: MemberView) -> bool:
     """Tell if a peer was heard lately: a connection outlives one that hangs."""
     age_s = peer.contact_age_s
     return peer.connected and age_s is not None and age_s < PEER_SILENT_S
+
+
+def _lags(view: ClusterView, others: Iterable[MemberView]) -> dict[str, int]:
+    # The last known index of a silent replica is old, so its lag would be wrong.
+    lags = {one.node_id: view.lag_of(one) for one in others if _answers(one)}
+    return {node_id: lag for node_id, lag in lags.items() if lag is not None}
 
 
 def _with_errors(requests: Counts) -> Counts:

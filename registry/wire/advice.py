@@ -210,6 +210,17 @@ ADVICE = {
     "clock_skew": "set the clocks with NTP; until then, times in logs and histories"
     " mislead",
     "mixed_versions": "finish the upgrade: new features wait until it is finalized",
+    "read_replica_unfed": "check that it reaches the members' Raft port, and that its"
+    " read key or certificate matches theirs. Its log says what fails",
+    "read_replica_behind": "check whether its processor or its network is too slow, or"
+    " its feeder's. If it is overloaded, add read replicas",
+    "read_replica_tokens": "give it the members' tokens file",
+    "read_replica_version": "give it the members' version. An upgrade cannot be"
+    " finalized while an older read replica is connected",
+    "read_replica_key": "give them the read replicas' certificate before you delete the"
+    " Raft key",
+    "read_replica_not_asked": "let SERVICE_REGISTRY_ADVERTISE of each be an address"
+    " that can be reached from here. If they have just stopped, do nothing",
     "members_unknown": "start the missing replica. The rest happens by itself."
     " If it will never run, `registry member remove` it",
     "upgrade_pending": "run `registry upgrade finalize` once all replicas have the new"

@@ -11,6 +11,9 @@ from registry.wire.times import Time
 
 # In ``degraded`` of a replica that hears no leader.
 LEADER_SILENT = "leader_silent"
+# The ``disk_free_bytes`` of a read replica. Null would mean "cannot read its disk", for
+# which the doctor of 0.6.0 exits with 1.
+NEEDS_NO_DISK = 2**53 - 1
 
 HealthStatus = Literal["healthy", "starting", "stopping", "unhealthy"]
 SnapshotReaders = Literal["backup", "discover", "anyone"]
@@ -98,6 +101,12 @@ class Member(Struct):
     same_tokens: bool | None
     trouble_codes: list[str]
     certificate_problem: str
+
+
+class ReadReplica(Member):
+    """A read replica. `feeder` is the member that feeds it; empty while none does."""
+
+    feeder: str
 
 
 class PartlyReachable(Struct, frozen=True):
@@ -205,6 +214,10 @@ class Cluster(Struct):
     SERVICE_REGISTRY_PEERS lacks, or lists at an address that they have left.
     `non_members` has those of the replicas that keep connecting, but are no members.
 
+    `read_replicas` has the connected ones, which are no `members`. A read replica says
+    `is_read_replica`, names its `feeder`, always lists itself, and shows the others as
+    its feeder sees them. It needs no disk, so its `disk_free_bytes` is 2^53 - 1.
+
     `key_store` and `locks` are null until the replica has caught up. A token that may
     not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
     `key_store` only if it may read a key.
@@ -243,6 +256,9 @@ class Cluster(Struct):
     waiting_code: str
     outdated_peers: list[str]
     non_members: list[str]
+    is_read_replica: bool
+    feeder: str
+    read_replicas: list[ReadReplica]
     xds: XdsPort | UnsetType = UNSET
     token_store: TokenUsage | UnsetType = UNSET
     cpu_limit: CpuLimit | UnsetType = UNSET
@@ -328,6 +344,7 @@ class Upgrade(Struct):
     """The state of a rolling upgrade. Null stands for a member without contact.
 
     ``agreed`` is false in a new cluster that has not reached all members yet.
+    ``read_replicas`` has the schema that each connected read replica understands.
     """
 
     written: Essential[int]
@@ -336,3 +353,4 @@ class Upgrade(Struct):
     pending: bool
     waits_for: list[str]
     brings: list[str]
+    read_replicas: dict[str, int | None]

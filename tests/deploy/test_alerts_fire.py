@@ -436,22 +436,12 @@ def _input(changes: Series) -> list[dict[str, str]]:
 def test_each_alert_fires_when_it_should(is_slow: bool, tmp_path: Path) -> None:
     interval = "10m" if is_slow else "1m"
     later = DAYS_LATER if is_slow else LATER
-    expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
     tests = [
         {
             "name": trouble,
             "interval": interval,
             "input_series": _input(changes),
-            "promql_expr_test": [
-                {
-                    "expr": f"{expression} > bool 0",
-                    "eval_time": f"{later.get(trouble, MINUTES)}m",
-                    "exp_samples": [
-                        {"labels": f'{{alertname="{name}"}}', "value": 1}
-                        for name in sorted(expected)
-                    ],
-                }
-            ],
+            "promql_expr_test": [_firing(expected, later.get(trouble, MINUTES))],
         }
         for trouble, (changes, expected) in TROUBLES.items()
         if (trouble in DAYS_LATER) == is_slow
@@ -572,7 +562,92 @@ def test_alerts_name_a_limit_and_its_filler_once(tmp_path: Path) -> None:
     play([test], tmp_path, interval="1m", only="NearlyFull")
 
 
+FEEDER = "registry_read_replica_has_feeder"
+STALE, UNFED = "RegistryReadReplicaStale", "RegistryReadReplicasUnfed"
+READER: Series = {
+    "up": _for_ever("1"),
+    FEEDER: _for_ever("1"),
+    "registry_raft_caught_up": _for_ever("1"),
+    "registry_raft_is_leader": _for_ever("0"),
+    "registry_raft_contact_age_seconds": _for_ever("0"),
+}
+LOST_FEEDER = {FEEDER: _lately("1", "0")}
+NOT_BACKED_UP = {"registry_snapshot_saved_timestamp_seconds@b": _for_ever("0")}
+# The changes of the members, those of each read replica, and the alerts.
+OF_READERS: dict[str, tuple[Series, list[Series], set[str]]] = {
+    "well": ({}, [{}, {}], set()),
+    "all have gone": ({}, [dict.fromkeys(READER, "1x5 stale") | {"up": DOWN}], set()),
+    "one has no feeder": ({}, [LOST_FEEDER, {}], {STALE}),
+    "one lags": ({}, [{"registry_raft_lag_seconds": _lately("0", "20")}], {STALE}),
+    "none has a feeder": ({}, [LOST_FEEDER, LOST_FEEDER], {STALE, UNFED}),
+    "new ones cannot log in": (
+        {},
+        [dict.fromkeys((FEEDER, "registry_raft_caught_up"), _for_ever("0"))],
+        {STALE},
+    ),
+    "the members have no leader": (
+        {
+            "registry_raft_is_leader@a": _lately("1", "0"),
+            "registry_raft_contact_age_seconds": _lately("0", "99"),
+        },
+        [LOST_FEEDER],
+        {"RegistryHasNoLeader", "RegistryReplicaAlone"},
+    ),
+    "a lock finds no room": (
+        {},
+        [{'registry_refusals_total{code="too_many_locks"}': _lately("0", "1")}],
+        {"RegistryLocksFull"},
+    ),
+}
+
+
+def _of_readers(readers: list[Series]) -> list[dict[str, str]]:
+    given = []
+    for number, changes in enumerate(readers):
+        for name, values in {**READER, **changes}.items():
+            family, _, labels = name.rstrip("}").partition("{")
+            labelled = f'job="service-registry-read",instance="r{number}",{labels}'
+            given.append({"series": f"{family}{{{labelled}}}", "values": values})
+    return given
+
+
+def _firing(names: set[str], minutes: int) -> dict[str, object]:
+    return {
+        "expr": 'count by (alertname) (ALERTS{alertstate="firing"}) > bool 0',
+        "eval_time": f"{minutes}m",
+        "exp_samples": [
+            {"labels": f'{{alertname="{name}"}}', "value": 1} for name in sorted(names)
+        ],
+    }
+
+
+@pytest.mark.slow
+def test_read_replicas_alert_only_while_they_run(tmp_path: Path) -> None:
+    tests = [
+        {
+            "name": trouble,
+            "interval": "1m",
+            "input_series": _input(of_members) + _of_readers(readers),
+            "promql_expr_test": [_firing(expected, MINUTES)],
+        }
+        for trouble, (of_members, readers, expected) in OF_READERS.items()
+    ]
+    play(tests, tmp_path, interval="1m")
+
+
+@pytest.mark.slow
+def test_a_backup_from_a_read_replica_counts(tmp_path: Path) -> None:
+    saved = {"registry_snapshot_saved_timestamp_seconds": _for_ever("1+600")}
+    test = {
+        "interval": "10m",
+        "input_series": _input(NOT_BACKED_UP) + _of_readers([saved]),
+        "promql_expr_test": [_firing(set(), 28 * 60)],
+    }
+    play([test], tmp_path, interval="10m", only="BackedUp")
+
+
 def test_each_alert_is_tested() -> None:
-    tested = set().union(*(expected for _, expected in TROUBLES.values()))
+    cases = (*TROUBLES.values(), *OF_READERS.values())
+    tested = set().union(*(case[-1] for case in cases))
 
     assert tested | OF_SERVICES == alerts().keys()

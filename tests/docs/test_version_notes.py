@@ -50,7 +50,7 @@ def test_other_pages_describe_only_the_present_version() -> None:
 def test_only_advice_about_an_upgrade_speaks_of_versions() -> None:
     found = {code for code, text in ADVICE.items() if VERSION_NOTE.search(text)}
 
-    assert found == {"mixed_versions", "upgrade_pending"}
+    assert found == {"mixed_versions", "read_replica_version", "upgrade_pending"}
 
 
 def test_the_schemas_of_the_api_describe_only_the_present_version() -> None:

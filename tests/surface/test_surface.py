@@ -27,12 +27,16 @@ from tests.surface.replica import Replica
 
 pytestmark = pytest.mark.e2e
 
-# A cluster of one has no links, and so none of their metrics.
+# A cluster of one has no links and no read replicas, and so none of their metrics.
 LINK_METRICS = {
     "registry_raft_link_bytes_received_total",
     "registry_raft_link_bytes_sent_total",
     "registry_raft_links_rejected_total",
     "registry_raft_links_up",
+    "registry_raft_feeder_changes_total",
+    "registry_read_replica_feeder",
+    "registry_read_replica_has_feeder",
+    "registry_read_replica_lag",
 }
 # These have samples only with peers, certificates, issuers, probes, calls, links or
 # trouble.

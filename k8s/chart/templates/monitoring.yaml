@@ -31,10 +31,12 @@ kind: PrometheusRule
 spec:
   {{- $rules := .Files.Get "files/alerts.yaml" | replace "job service-registry-backup" (printf "job %s-backup" $r.name) }}
   {{- $rules = $rules | replace "is called service-registry" (print "is called " $r.job) }}
-  {{- $rules | replace `job="service-registry"` (printf `job="%s"` $r.job) | fromYaml | toYaml | nindent 2 }}
+  {{- $rules = $rules | replace `job=~"service-registry` (print `job=~"` $r.job) }}
+  {{- $rules | replace `job="service-registry` (print `job="` $r.job) | fromYaml | toYaml | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
-{{- $dashboard := .Files.Get "files/dashboard.json" | replace `job=\"service-registry\"` (printf `job=\"%s\"` $r.job) | mustFromJson }}
+{{- $text := .Files.Get "files/dashboard.json" | replace `job=~\"service-registry` (print `job=~\"` $r.job) }}
+{{- $dashboard := $text | replace `job=\"service-registry` (print `job=\"` $r.job) | mustFromJson }}
 {{- $uid := print "service-registry-" (sha256sum $r.job | trunc 8) }}
 ---
 apiVersion: v1

@@ -44,7 +44,7 @@ from registry.config.settings import Config
 from registry.diagnosis.replica_rules import is_heard
 from registry.support.names.addresses import host_port, is_loopback, split_host_port
 from registry.support.wording.enumerations import listed
-from registry.wire.cluster import Cluster, Member
+from registry.wire.cluster import Cluster, Member, ReadReplica
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
@@ -92,7 +92,7 @@ def connection_to(member: Member) -> bool | str:
 
 @dataclass(frozen=True, slots=True)
 class Replica:
-    """One member of the cluster, and its answer, if it gave one."""
+    """One member or read replica, and its answer, if it gave one."""
 
     node_id: str
     # Where it was asked; empty if its address is not known.
@@ -118,9 +118,12 @@ class Replica:
 class ClusterState:
     """All replicas at one moment, sorted by id."""
 
+    # The members.
     replicas: tuple[Replica, ...]
     # Addresses of --url that gave no answer, and belong to no known member.
     strays: tuple[Replica, ...] = ()
+    # The read replicas that are connected, or that answered at an address of --url.
+    readers: tuple[Replica, ...] = ()
 
     @property
     def is_complete(self) -> bool:
@@ -129,24 +132,34 @@ class ClusterState:
 
     @property
     def statuses(self) -> list[Cluster]:
-        """The answers that we got."""
+        """The answers of the members."""
         return [one.status for one in self.replicas if one.status is not None]
+
+    @property
+    def all_statuses(self) -> list[Cluster]:
+        """The answers of the members, and then those of the read replicas."""
+        return [*self.statuses, *(one.status for one in self.readers if one.status)]
+
+    @property
+    def witnesses(self) -> list[Cluster]:
+        """The answers that describe the members: their own, if we got any."""
+        return self.statuses or self.all_statuses
 
     @property
     def leader(self) -> str | None:
         """The leader of the newest term, among the leaders that some replica hears."""
-        heard = [status for status in self.statuses if status.hears_leader]
+        heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
     @property
     def answering(self) -> dict[str, Place]:
-        """Where to ask the replicas that answered, by node id."""
-        return {r.node_id: r.place for r in self.replicas if r.status is not None}
+        """Where to ask the members and read replicas that answered, by node id."""
+        return {r.node_id: r.place for r in (*self.replicas, *self.readers) if r.status}
 
     @property
     def views(self) -> list[tuple[Cluster, Member]]:
-        """A pair for each answering replica and each member that it describes."""
-        return [(status, one) for status in self.statuses for one in status.members]
+        """A pair for each witness and each member that it describes."""
+        return [(status, one) for status in self.witnesses for one in status.members]
 
     @property
     def seen_by_leader(self) -> list[Member]:
@@ -161,7 +174,7 @@ class ClusterState:
 def cluster_state(
     urls: list[str], *, timeout_s: float = EACH_TIMEOUT_S
 ) -> ClusterState:
-    """Ask these replicas, and all members that any of them names.
+    """Ask these replicas, and all members and read replicas that any of them names.
 
     If only the replica of this machine is named and does not answer, its settings say
     where the others are. Raises Unavailable if no replica answers.
@@ -206,9 +219,49 @@ def cluster_state(
     advertised = {_known_url(m.http) for m in _members_of(found.values())}
     known = advertised | {one.url for one in found.values()}
     strays = [r for r in asked.values() if r.status is None and r.url not in known]
-    replicas = [*found.values(), *_namesakes(found, asked.values())]
-    replicas.sort(key=lambda one: one.node_id)
-    return ClusterState(tuple(replicas), tuple(strays))
+    everyone = [*found.values(), *_namesakes(found, asked.values())]
+    everyone.sort(key=lambda one: one.node_id)
+    replicas = [r for r in everyone if not (r.status and r.status.is_read_replica)]
+    readers = _ask_readers(everyone, urls, timeout_s)
+    strays = [one for one in strays if all(one.url != r.url for r in readers)]
+    return ClusterState(tuple(replicas), tuple(strays), readers)
+
+
+def _ask_readers(
+    asked: list[Replica], urls: list[str], timeout_s: float = EACH_TIMEOUT_S
+) -> tuple[Replica, ...]:
+    """Return the read replicas among ``asked``, and ask those that any of these hears.
+
+    Read replicas may all advertise one load balancer. So the first try goes to the IP
+    address that a member sees. The last one goes where a read replica has answered.
+    """
+    given = {r.node_id: r for r in asked if r.status and r.status.is_read_replica}
+    # Members come last and so prevail, as only they know the IP addresses.
+    statuses = sorted(
+        (r.status for r in asked if r.status), key=lambda s: not s.is_read_replica
+    )
+    heard = {
+        one.node_id: one
+        for status in statuses
+        for one in status.read_replicas
+        if connection_to(one) is True
+    }
+    token = authorization_for([*urls, *(_known_url(r.http) for r in heard.values())])
+    shared = [Place(one.url) for one in given.values()][:1]
+
+    def ask_one(reader: ReadReplica) -> Replica:
+        name, url, ip = reader.node_id, _known_url(reader.http), reader.ip_address
+        direct = [Place(url, ip, is_name_outdated=True)] if ip else []
+        failures = []
+        for place in dict.fromkeys([*direct, Place(url), *shared]):
+            one = _as_member(name, replica_at(place, token, name, timeout_s=timeout_s))
+            if one.status:
+                return one
+            failures.append(one)
+        return given.get(name, failures[0])
+
+    found = given | _at_once(ask_one, heard)
+    return tuple(found[name] for name in sorted(found))
 
 
 def _namesakes(
@@ -270,7 +323,7 @@ def _members_of(replicas: Iterable[Replica]) -> list[Member]:
 
 
 def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
-    """Return where to ask each member from here, by node id, and the token for them.
+    """Return where to ask each member and read replica, by id, and the token for them.
 
     A member that answers at one of the user's ``urls`` is asked there first: from
     another network, the address that it advertises may lead nowhere.
@@ -298,6 +351,10 @@ def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
         return _ask_member(member, partial(replica_at, token=token)).place
 
     places = _at_once(locate, {one.node_id: one for one in members})
+    asked = [Replica(cluster.node_id, answer.url, cluster)]
+    if cluster.feeder in places:
+        asked.append(replica_at(places[cluster.feeder], token))
+    places |= {one.node_id: one.place for one in _ask_readers(asked, urls)}
     return places, authorization_for([*urls, *(at.url for at in places.values())])
 
 
@@ -401,15 +458,22 @@ def sums(text: str, names: frozenset[str]) -> dict[str, float]:
 
 
 def replica_at(
-    place: Place, token: Authorization, *, timeout_s: float = EACH_TIMEOUT_S
+    place: Place,
+    token: Authorization,
+    node_id: str = "",
+    *,
+    timeout_s: float = EACH_TIMEOUT_S,
 ) -> Replica:
-    """Ask one replica for its status; its id is empty if it does not answer."""
+    """Ask one replica for its status; its id is empty if it does not answer.
+
+    With ``node_id``, ask again while another replica answers.
+    """
     url = place.url
     if not url:
         return Replica("", "", None, NO_ADDRESS)
     began_s, at_s = time.monotonic(), time.time()
     try:
-        response = _get(place, "/cluster", token, timeout_s)
+        response = _get_from(node_id, place, "/cluster", token, timeout_s)
         answer = JsonAnswer.of(response.status, response.content)
         if response.status != HTTPStatus.OK:
             return _refused(url, answer, token)
@@ -505,15 +569,21 @@ class _Response(NamedTuple):
     ip_address: str
 
     def is_from_other(self, node_id: str) -> bool:
-        return self.node_id not in ("", node_id)
+        return bool(node_id) and self.node_id not in ("", node_id)
 
 
-def _get_from(node_id: str, place: Place, path: str, token: Authorization) -> _Response:
+def _get_from(
+    node_id: str,
+    place: Place,
+    path: str,
+    token: Authorization,
+    timeout_s: float = EACH_TIMEOUT_S,
+) -> _Response:
     """Ask again while another replica answers, as it does behind a load balancer.
 
     All tries share the time. Returns the last response. Raises one of FAILURES.
     """
-    left_s, give_up_at_s = EACH_TIMEOUT_S, time.monotonic() + EACH_TIMEOUT_S
+    left_s, give_up_at_s = timeout_s, time.monotonic() + timeout_s
     for _ in range(MAX_BALANCED_TRIES):
         response = _get(place, path, token, left_s)
         left_s = give_up_at_s - time.monotonic()

@@ -36,9 +36,12 @@ from registry.commands.printing.output import (
 )
 from registry.commands.printing.waiting import end_notices
 from registry.support.wording.phrases import age
-from registry.wire.cluster import LEADER_SILENT, Cluster, Member
+from registry.wire.cluster import LEADER_SILENT, Cluster, Member, ReadReplica
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
+READER_COLUMNS = (
+    "read replica", "feeder", "http", "connected", "index", "lag", "version",
+)  # fmt: skip
 WATCH_COLUMNS = (
     "member", "role", "index", "lag", "sync p99", "requests/s", "writes/s", "disk free",
 )  # fmt: skip
@@ -74,6 +77,10 @@ def status(url: str, output: str, *, watch: bool) -> None:
     else:
         say(*summary_lines(cluster))
         print_table(COLUMNS, [member_row(one, cluster) for one in cluster.members])
+        if cluster.read_replicas:
+            print_table(READER_COLUMNS, list(map(_reader_row, cluster.read_replicas)))
+    if cluster.is_read_replica and not cluster.feeder:
+        raise _without_leader("this read replica has no feeder", "no_feeder")
     if not cluster.leader:
         raise _without_leader("there is no leader now", "no_leader")
     if not cluster.hears_leader:
@@ -101,6 +108,8 @@ def summary_lines(cluster: Cluster) -> list[str]:
         f" term {plain(cluster.term)}, leader {plain(cluster.leader)},"
         f" index {plain(cluster.index)}; as seen by {plain(cluster.node_id)}"
     ]
+    if cluster.is_read_replica:
+        lines[0] += f", a read replica fed by {plain(cluster.feeder or 'no member')}"
     if cluster.degraded:
         lines.append(f"degraded: {plain(cluster.degraded)}")
     if cluster.waiting_for:
@@ -122,6 +131,12 @@ def member_row(member: Member, cluster: Cluster) -> tuple[object, ...]:
     return node_id, role, member.http, connected, member.index, lag, heard
 
 
+def _reader_row(one: ReadReplica) -> tuple[object, ...]:
+    connected = connection_to(one)
+    lag = one.lag if connected is True else None
+    return one.node_id, one.feeder, one.http, connected, one.index, lag, one.version
+
+
 # -- live
 
 
@@ -141,7 +156,7 @@ class Moment:
         """Draw the table, and below it what the doctor finds."""
         rows = [tuple(row.values()) for row in self.rows()]
         # Without an answer, nothing is known: the trouble may be on our side.
-        found = findings_of(self.state) if self.state.statuses else []
+        found = findings_of(self.state) if self.state.all_statuses else []
         problems = [f for f in found if f.code not in NOTES]
         style = "green" if self.state.leader and not problems else "yellow"
         return Group(
@@ -162,12 +177,12 @@ class Moment:
     def headline(self) -> str:
         """Name the leader, and count the replicas that answer."""
         state = self.state
-        if not state.statuses:
+        if not state.all_statuses:
             none = f"none of {len(state.replicas)} replicas answers here"
             return f"{none}, so the leader is unknown"
         leader = "there is no leader"
         if state.leader:
-            term = max(status.term for status in state.statuses)
+            term = max(status.term for status in state.all_statuses)
             leader = f"{plain(state.leader)} leads in term {term}"
         answered = f"{len(state.statuses)} of {len(state.replicas)}"
         return f"{leader}, {answered} replicas answer"
@@ -175,16 +190,22 @@ class Moment:
     def rows(self) -> list[dict[str, object]]:
         """Return a row per replica, by column; None is unknown."""
         lags = {member.node_id: member.lag for member in self.state.seen_by_leader}
+        named = (r for s in self.state.all_statuses[::-1] for r in s.read_replicas)
+        lags |= {one.node_id: one.lag for one in named}
         found = []
-        for replica in self.state.replicas:
+        for replica in (*self.state.replicas, *self.state.readers):
             status = replica.status
             silent = "not asked" if replica.missing_setting else "no answer"
             values: tuple[object, ...] = (replica.node_id, silent, *[None] * 6)
             if status is not None:
                 free_bytes, sync_ms = status.disk_free_bytes, status.sync_p99_ms
+                role: str = status.role
+                if status.is_read_replica:
+                    role = "read replica" if status.feeder else "no feeder"
+                    free_bytes = None
                 values = (
                     replica.node_id,
-                    status.role if status.caught_up else "catching up",
+                    role if status.caught_up else "catching up",
                     status.index,
                     lags.get(replica.node_id),
                     None if sync_ms is None else f"{sync_ms:.1f} ms",
@@ -224,7 +245,9 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     now = _moment(urls)
     end_notices()
     # From now on ask all members, as the replica that --url names may stop.
-    urls = [replica.url for replica in now.state.replicas if replica.url]
+    # Keep the addresses of read replicas: the members may be out of our reach.
+    kept = urls if now.state.readers else []
+    urls = [*kept, *(r.url for r in now.state.replicas if r.url and r.url not in kept)]
     headlines, is_shown = Headlines(REFRESH_S), is_terminal() and not as_json
     while True:
         current = current_urls(now.state, urls)[:1] if is_shown else []

@@ -78,6 +78,10 @@ def list_members(url: str, output: str) -> None:
         peers = ",".join(f"{one.node_id}={one.raft}" for one in known)
         say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
     _note_if_even(sum(one.votes for one in known))
+    if readers := [
+        r.node_id for r in cluster.read_replicas if connection_to(r) is True
+    ]:
+        note(f"Read replicas are no members. These are connected: {plain(readers)}")
 
 
 def _note_if_even(voters: int) -> None:
@@ -286,7 +290,7 @@ def _staying(cluster: Cluster, wanted: Sequence[str], urls: Sequence[str]) -> st
         raise WrongSetting(
             f"name at least one of the present members: {plain(present)}"
         )
-    if cluster.node_id not in wanted and len(urls) == 1:
+    if cluster.node_id in {*present} - {*wanted} and len(urls) == 1:
         raise WrongSetting(
             f"{cluster.node_id} cannot remove itself: run this at {staying[0]}"
         )

@@ -53,6 +53,8 @@ def _print(answer: JsonAnswer, output: str) -> None:
     state = answer.read(Upgrade)
     if state.understood:
         print_table(("member", "understands schema"), list(state.understood.items()))
+    if readers := list(state.read_replicas.items()):
+        print_table(("read replica", "understands schema"), readers)
     say(f"schema {state.written} is written")
     brings, missing = state.brings, state.waits_for
     if not state.agreed:

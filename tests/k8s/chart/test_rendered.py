@@ -343,8 +343,10 @@ def test_alerts_and_dashboard_look_at_their_own_release():
     assert endpoint["relabelings"][0]["replacement"] == "platform/blue"
     (dashboard,) = manifests.find("ConfigMap", "blue-dashboard")["data"].values()
     for found in (manifests.find("PrometheusRule", "blue"), json.loads(dashboard)):
-        jobs = set(re.findall(r'job=\\"([^\\]*)', json.dumps(found)))
-        assert jobs - {"registered-services"} == {"platform/blue"}
+        jobs = set(re.findall(r'job=~?\\"([^\\]*)', json.dumps(found)))
+        assert jobs - {"registered-services"} == {
+            f"platform/blue{suffix}" for suffix in ("", "-read", "(-read)?")
+        }
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ from registry.wire.versions import is_before_0_5
 def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
     """Return the members that serve xDS. Raises CommandFailed if Envoy can use none."""
     state = cluster_state(urls)
-    serving = [status.xds for status in state.statuses if status.xds]
+    serving = [status.xds for status in state.all_statuses if status.xds]
     if not serving:
         if any(is_before_0_5(status.schema) for status in state.statuses):
             raise CommandFailed(

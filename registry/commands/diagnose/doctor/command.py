@@ -26,6 +26,7 @@ from registry.commands.diagnose.doctor import (
     limits,
     locks,
     reachability,
+    read_replicas,
     security,
     syncs,
     tokens,
@@ -66,6 +67,7 @@ NOTES = frozenset(
         *keys.CODES,
         *limits.CODES,
         *locks.CODES,
+        *read_replicas.NOTES,
         *syncs.CODES,
         syncs.LINK,
         TOKEN_REFUSED,
@@ -107,6 +109,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     not read your backups; `registry snapshot inspect` does. It also shows:
 
     \b
+    - problems of read replicas; they are notes, unless none has a feeder
     - services that are down, degraded, slow or without a healthy instance
     - unknown names that callers ask for
     - a host or zone that has most of the failures
@@ -148,6 +151,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
                 "well": is_well,
                 "leader": state.leader,
                 "replicas": {r.node_id: r.reason or "ok" for r in state.replicas},
+                "read_replicas": {r.node_id: r.reason or "ok" for r in state.readers},
                 "unchecked": unchecked(state),
                 "findings": [_fields(finding) for finding in findings],
                 "services": services.fields() | lists.fields(),
@@ -176,14 +180,14 @@ def _lines(
     report: OutageReport,
 ) -> list[str]:
     answered, total = len(state.statuses), len(state.replicas)
-    is_unknown = reachability.may_have_leader(state)
+    is_unknown = not total or reachability.may_have_leader(state)
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
     of_clients = (*CODES, TOKEN_REFUSED, *syncs.CODES, *locks.CODES)
     beyond = {*of_clients, clients.INVALID_CHECK, keys.ENDLESS, *limits.CODES}
     beyond |= {condition.BACKUPS_STOPPED, condition.BEHIND_SIDECAR}
-    beyond.add(clients.REUSED_ADDRESS)
+    beyond |= {clients.REUSED_ADDRESS, *read_replicas.NOTES}
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:
@@ -194,6 +198,8 @@ def _lines(
         is_well = verdict == CLUSTER_WELL
         verdict = f"{verdict}, but {count}" if is_well else f"{verdict}, and {count}"
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
+    if state.readers:
+        lines[0] += f"; read replicas: {len(state.readers)}"
     for finding in (*first, *findings, *last):
         lines.append(f"- {plain(finding.text)}")
         if isinstance(finding, ServiceNote):
@@ -244,6 +250,7 @@ def _subject(finding: Finding) -> tuple[str, str]:
 
 CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.no_leader,
+    read_replicas.none_fed,
     clusters.clusters,
     clusters.histories,
     reachability.silent,
@@ -274,4 +281,5 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.non_members,
     reachability.strays,
     condition.even_voters,
+    read_replicas.notes,
 )

@@ -159,7 +159,7 @@ def partly_reachable(state: ClusterState) -> Iterator[Finding]:
 
 def backups(state: ClusterState) -> Iterator[Finding]:
     """Regular backups that have stopped."""
-    newest = max(state.statuses, key=lambda status: status.index, default=None)
+    newest = max(state.all_statuses, key=lambda status: status.index, default=None)
     if newest and (last := newest.last_backup) and last.overdue:
         text = f"backups have stopped: the last one was saved {age(last.age_ms)}"
         yield finding(BACKUPS_STOPPED, f"{text}, at {last.at}")
@@ -207,6 +207,8 @@ def versions(state: ClusterState) -> Iterator[Finding]:
         yield finding("members_unknown", text)
     elif len(ids) > 1 or not state.is_complete:
         return  # The others may have another version.
+    elif any(r.status and r.status.schema < understood for r in state.readers):
+        return  # A note names that read replica.
     elif state.leader and 0 < written < understood:
         text = "all replicas are upgraded, but new features wait until you finalize"
         yield finding("upgrade_pending", text)

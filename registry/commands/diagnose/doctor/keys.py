@@ -98,5 +98,5 @@ def _curl_options(url: str, *, has_tokens: bool) -> str:
 
 def _usage(state: ClusterState) -> KeyUsage | None:
     """Return the totals at the replica that has applied the most."""
-    knowing = [status for status in state.statuses if status.key_store is not None]
+    knowing = [status for status in state.all_statuses if status.key_store is not None]
     return max(knowing, key=lambda status: status.index).key_store if knowing else None

@@ -46,10 +46,10 @@ def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
 
 def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     """Report each limit from 80 % on; one of the cluster only once."""
-    newest = max((status.index for status in state.statuses), default=0)
+    newest = max((status.index for status in state.all_statuses), default=0)
     rows = [
         (status, use)
-        for status in state.statuses
+        for status in state.all_statuses
         for use in uses.get(status.node_id) or _older_uses(status)
         if use.used >= WARNING_SHARE * use.maximum > 0
         and (use.limit not in _OF_CLUSTER or newest - status.index <= BEHIND_ENTRIES)

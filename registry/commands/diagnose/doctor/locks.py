@@ -13,7 +13,7 @@ CODES = ("locks_delayed",)
 
 def refused_locks(state: ClusterState) -> Iterator[Finding]:
     """What keeps free locks from being granted."""
-    knowing = [status for status in state.statuses if status.locks is not None]
+    knowing = [status for status in state.all_statuses if status.locks is not None]
     newest = max(knowing, key=lambda status: status.index, default=None)
     if newest is None or (usage := newest.locks) is None:
         return

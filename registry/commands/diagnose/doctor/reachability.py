@@ -25,6 +25,7 @@ from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 from registry.wire.findings import Finding
 
 DUPLICATE = "duplicate_id"
+READER_NOT_ASKED = "read_replica_not_asked"
 NO_ANSWER = reasons.reason(TimeoutError())
 # While a replica reports one of these, any disk may have the only copy of some writes.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
@@ -54,7 +55,8 @@ LACKING = {
 
 def no_leader(state: ClusterState) -> Iterator[Finding]:
     """Why there is no leader."""
-    if state.leader is not None:
+    # A read replica that was never fed knows no members.
+    if state.leader is not None or not state.replicas:
         return
     total, down = len(state.replicas), not_running(state)
     running, needed = total - len(down), total // 2 + 1
@@ -63,7 +65,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
         yield rules.not_founded(running, total)
     elif running < needed:
         text = f"no quorum: {running} of {total} replicas run, and {needed} are needed"
-        can_read = any(status.caught_up for status in state.statuses)
+        can_read = any(status.caught_up for status in state.all_statuses)
         text = f"{text}. {rules.without_majority(can_read=can_read)}"
         yield finding("no_quorum", text, replicas=listed(down))
     elif empty and running - len(empty) < needed:
@@ -150,7 +152,7 @@ def _left_out(state: ClusterState) -> set[str]:
 
     That is the state after pods or machines were taken away, but not their members.
     """
-    outdated = (status.outdated_peers for status in state.statuses)
+    outdated = (status.outdated_peers for status in state.witnesses)
     return set(not_running(state)).intersection(*outdated) if state.leader else set()
 
 
@@ -364,4 +366,7 @@ def strays(state: ClusterState) -> Iterator[Finding]:
         return
     for one in state.strays:
         text = f"{one.url} is no member's address, and was not checked: {one.reason}"
-        yield finding("stray_address", text)
+        if state.readers:  # It may be a read replica that has gone.
+            yield Finding(READER_NOT_ASKED, text)
+        else:
+            yield finding("stray_address", text)

@@ -14,6 +14,7 @@ from registry.wire.findings import Finding
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.
 CERTIFICATE, KEY = "certificate", "key"
+READ_KEY = "read_replica_key"
 
 
 def is_certificate_refused(member: Member) -> bool:
@@ -96,6 +97,11 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
     is_valid = not any("raft_files_invalid" in s.degraded for s in state.statuses)
     is_over = is_valid and state.is_complete and len(certified) == len(state.replicas)
     if is_over and with_key and {how for _, _, how in links} <= {CERTIFICATE}:
+        readers = (one for status in state.statuses for one in status.read_replicas)
+        if by_key := sorted({one.node_id for one in readers if one.secured_by == KEY}):
+            text = "the members use certificates, but read replicas still log in with"
+            yield finding(READ_KEY, f"{text} the read key: {listed(by_key)}")
+            return
         text = "all replicas use certificates among themselves, and still accept the"
         yield finding("raft_key_left", f"{text} shared Raft key: {listed(with_key)}")
 

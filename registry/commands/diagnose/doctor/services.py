@@ -75,7 +75,7 @@ def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
     """Return the replicas whose lists are up to date, first those ``named``."""
     current = [
         replica.url
-        for replica in state.replicas
+        for replica in (*state.replicas, *state.readers)
         if replica.url and replica.status is not None
         if replica.status.hears_leader and replica.status.caught_up
     ]

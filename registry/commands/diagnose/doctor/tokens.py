@@ -51,5 +51,5 @@ def lacking_files(state: ClusterState) -> Iterator[Finding]:
 
 def usage_of(state: ClusterState) -> TokenUsage | None:
     """Return the summary of the replica that has applied the most."""
-    newest = max(state.statuses, key=lambda status: status.index, default=None)
+    newest = max(state.all_statuses, key=lambda status: status.index, default=None)
     return (newest.token_store or None) if newest else None

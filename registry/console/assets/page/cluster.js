@@ -17,7 +17,7 @@ export const cluster = {
     for (;;) {
       try {
         const { body } = await ask("cluster");
-        Object.assign(cluster, { state: { findings: [], ...body }, heardAt: Date.now(), trouble: "" });
+        Object.assign(cluster, { state: { findings: [], read_replicas: [], ...body }, heardAt: Date.now(), trouble: "" });
       } catch (error) {
         cluster.trouble = `This replica does not respond (${error.message}).`;
       }
@@ -26,15 +26,19 @@ export const cluster = {
     }
   },
 
-  // [level, role or problem] of a member.
+  // [level, role or problem] of a member, or of a read replica, which has a `feeder`.
   judge(member) {
     const { node_id: own, leader } = cluster.state;
     // This replica has stopped answering, so its last report may be out of date.
     if (cluster.trouble) return ["calm", "unknown"];
     // The connection to a replica that hangs may stay open for a while.
     const isGone = member.node_id !== own && (!member.connected || member.contact_age_ms > SILENT_MS);
-    if (isGone) return ["bad", "unreachable"];
+    const isReader = "feeder" in member;
+    // A read replica that has gone is no fault.
+    if (isGone) return [isReader ? "calm" : "bad", "unreachable"];
+    if (isReader && !member.feeder) return ["warn", "no feeder"];
     if (member.lag > BEHIND) return ["warn", `${member.lag.toLocaleString("en")} entries behind`];
+    if (isReader) return ["ok", "read replica"];
     return ["ok", member.node_id === leader ? "leader" : "follower"];
   },
 };

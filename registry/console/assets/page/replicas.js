@@ -29,6 +29,7 @@ function verdict() {
   const inContact = members.filter((one) => cluster.judge(one)[1] !== "unreachable").length;
   const replicas = `${inContact} of ${plural(members.length, "replica")} ${inContact === 1 ? "is" : "are"} reachable`;
   const more = leader ? `The leader is ${leader}; ${replicas}.` : `${replicas}.`;
+  if (state.is_read_replica && !state.feeder) return ["bad", "Writes fail at this read replica", "No member feeds it. Its data may be out of date."];
   if (!state.caught_up) return ["bad", "This replica does not serve clients yet", more];
   if (!leader || degraded.includes("leader_silent")) return ["bad", "Writes fail at this replica", `It has no contact with a leader; ${replicas}. Its data may be out of date.`];
   if (degraded.includes("disk_low")) return ["bad", "Writes fail at this replica", more];
@@ -78,13 +79,15 @@ const Cell = ({ title, children }) => html`<td role="cell" data-title=${title}>$
 function Row({ member }) {
   const { node_id: own } = cluster.state;
   const [level, word] = cluster.judge(member);
+  const isReader = "feeder" in member;
+  const remark = isReader ? member.feeder && `fed by ${member.feeder}` : !member.votes && "joining";
   const now = (value, format) => isCurrent(member) ? known(value, format) : html`<${Unknown} />`;
   return html`
     <tr role="row" data-replica=${member.node_id}>
       <th role="rowheader" scope="row"><a href=${link(["replicas", member.node_id])}>${member.node_id}</a>${member.node_id === own && html` <small class="dim">this replica</small>`}</th>
-      <td role="cell"><${Mark} level=${level}>${word}<//>${!member.votes && html` <small class="dim">joining</small>`}</td>
+      <td role="cell"><${Mark} level=${level}>${word}<//>${remark && html` <small class="dim">${remark}</small>`}</td>
       <${Cell} title="lag">${now(member.lag, (lag) => lag.toLocaleString("en"))}<//>
-      <${Cell} title="disk sync">${now(member.sync_p99_ms, milliseconds)}<//>
+      <${Cell} title="disk sync">${isReader ? html`<span class="dim">no disk</span>` : now(member.sync_p99_ms, milliseconds)}<//>
       <${Cell} title="version">${now(member.version, String)}<//>
       <${Cell} title="last contact">${member.node_id !== own && known(cluster.trouble ? null : member.contact_age_ms, heard)}<//>
     </tr>`;
@@ -106,7 +109,7 @@ export function Replicas() {
       <h2>Replicas</h2>
       <table class="replicas" role="table" aria-label="Replicas">
         <thead role="rowgroup"><tr role="row">${COLUMNS.map(([name, title]) => html`<th role="columnheader" scope="col" title=${title}>${name}</th>`)}</tr></thead>
-        <tbody role="rowgroup">${state.members.map((member) => html`<${Row} key=${member.node_id} member=${member} />`)}</tbody>
+        <tbody role="rowgroup">${[...state.members, ...state.read_replicas].map((member) => html`<${Row} key=${member.node_id} member=${member} />`)}</tbody>
       </table>
     </section>`;
 }

@@ -19,7 +19,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import AGE_HEADER, struct_response
 from registry.http.guard import may
-from registry.ports import ClusterView
+from registry.ports import ClusterView, MemberView
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
@@ -163,21 +163,29 @@ class StatusApi(Endpoints):
         return all_degraded(view, self._context.problems(), self._context.metrics)
 
     def _same_tokens(self, view: ClusterView) -> dict[str, bool]:
-        ours = self._context.gate.digest()
-        return {
-            member.node_id: member.condition.access_digest == ours
-            for member in view.members
-            if member.condition and member.condition.access_digest
-        }
+        ours, digests = self._context.gate.digest(), _digests(view.members)
+        wanted = digests.get(view.feeder, ours)
+        digests |= _digests(view.readers)
+        if view.is_reader:
+            digests[view.node_id] = ours
+        return {node_id: digest == wanted for node_id, digest in digests.items()}
 
     def _complaints(self) -> Mapping[str, Mapping[str, float]]:
         """Return the same problems as metrics, so that each can raise an alert."""
         view = self._context.view()
-        peers = self._same_tokens(view).items()
+        ours, peers = self._context.gate.digest(), _digests(view.members).items()
         return {
             "registry_degraded": dict.fromkeys(self._degraded(view), 1),
-            "registry_tokens_differ": {peer: not is_same for peer, is_same in peers},
+            "registry_tokens_differ": {peer: digest != ours for peer, digest in peers},
         }
+
+
+def _digests(replicas: Iterable[MemberView]) -> dict[str, str]:
+    return {
+        one.node_id: one.condition.access_digest
+        for one in replicas
+        if one.condition and one.condition.access_digest
+    }
 
 
 def all_degraded(

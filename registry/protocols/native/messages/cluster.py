@@ -1,19 +1,24 @@
 """Builds the answer to `GET /cluster`."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import cast
 
 from msgspec import UNSET
+from msgspec.structs import asdict
 
 from registry.diagnosis.cluster_findings import cluster_findings
+from registry.diagnosis.read_replicas import read_replica_findings
 from registry.diagnosis.vitals import Vitals
-from registry.ports import ClusterView, Condition, MemberView
+from registry.ports import READER_ID, ClusterView, Condition, MemberView
 from registry.wire.cluster import (
+    NEEDS_NO_DISK,
     Cluster,
     Credential,
     KeyUsage,
     LockUsage,
     Member,
+    ReadReplica,
     SecuredBy,
 )
 
@@ -29,7 +34,7 @@ def cluster_answer(
 ) -> Cluster:
     """Describe the cluster. ``degraded`` has the codes of this replica."""
     own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
-    return Cluster(
+    answer = Cluster(
         node_id=view.node_id,
         role="leader" if view.role == "leader" else "follower",
         term=view.term,
@@ -46,7 +51,7 @@ def cluster_answer(
         schema=vitals.schema,
         open=vitals.is_open,
         time_ms=vitals.at_ms,
-        disk_free_bytes=vitals.disk_free_bytes,
+        disk_free_bytes=NEEDS_NO_DISK if view.is_reader else vitals.disk_free_bytes,
         sync_p99_ms=_rounded_ms(vitals.sync_p99_s),
         partly_reachable=list(vitals.partly_reachable),
         written_schema=view.written_schema,
@@ -63,8 +68,32 @@ def cluster_answer(
         waiting_code=view.waiting_code,
         outdated_peers=list(view.outdated_peers),
         non_members=list(view.non_members),
+        is_read_replica=view.is_reader,
+        feeder=view.feeder,
+        read_replicas=[
+            ReadReplica(**asdict(_member(one, view, vitals, own)), feeder=one.feeder)
+            for one in _readers(view, vitals)
+        ],
         cpu_limit=vitals.cpu_limit or UNSET,
     )
+    answer.findings += read_replica_findings(answer)
+    return answer
+
+
+def _readers(view: ClusterView, vitals: Vitals) -> list[MemberView]:
+    """Return the read replicas. One knows its own state better than its feeder does."""
+    found = {one.node_id: one for one in view.readers}
+    if view.is_reader:
+        unseen = MemberView(view.node_id, "", False, None, None, votes=False)
+        found[view.node_id] = replace(
+            found.get(view.node_id, unseen),
+            connected=bool(view.feeder),
+            applied_index=view.applied_index,
+            contact_age_s=0.0,
+            schema=vitals.schema,
+            feeder=view.feeder,
+        )
+    return [found[name] for name in sorted(found)]
 
 
 def _member(
@@ -72,6 +101,7 @@ def _member(
 ) -> Member:
     condition = own if member.node_id == view.node_id else member.condition
     known, trouble = condition or Condition(), member.trouble
+    link = member.node_id if member in view.members else f"{READER_ID}/{member.node_id}"
     return Member(
         node_id=member.node_id,
         http=member.advertise,
@@ -83,8 +113,8 @@ def _member(
         votes=member.votes,
         raft=member.address,
         schema=member.schema,
-        secured_by=cast(SecuredBy, vitals.secured_by.get(member.node_id, "")),
-        ip_address=vitals.ip_addresses.get(member.node_id, ""),
+        secured_by=cast(SecuredBy, vitals.secured_by.get(link, "")),
+        ip_address=vitals.ip_addresses.get(link, ""),
         greeted=member.greeted,
         version=known.version,
         sync_p99_ms=_rounded_ms(known.sync_p99_s),

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from bench.launchers.browser import browsing
+from registry.ports import MemberView
 from tests.support.api.harness import Harness, running
 
 pytestmark = pytest.mark.browser
@@ -62,6 +63,24 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         await page.back()
         await page.click("#summary a", "10 unhealthy")
         await page.until("document.querySelectorAll('.row').length == 10")
+        assert page.complaints == []
+
+
+async def test_read_replicas_are_listed_with_their_feeder() -> None:
+    async with running() as harness, browsing() as page:
+        harness.consensus.elect_all()
+        reader = MemberView("r1", "", True, 0, 0.1, votes=False, feeder="b")
+        harness.consensus.see(readers=(reader,))
+        await page.open(harness.url)
+        await page.until_shows("fed by b", within="[data-replica=r1]")
+        assert "3 of 3 replicas are reachable" in await page.text(CLUSTER)
+        await page.click("[data-replica=r1] a", "r1")
+        await page.until_shows("no: it is a read replica")
+        await page.back()
+
+        harness.consensus.see(node_id="r1", is_reader=True, role="follower")
+        await page.until_shows("Writes fail at this read replica", within=CLUSTER)
+        await page.until_shows("no feeder", within="[data-replica=r1]")
         assert page.complaints == []
 
 
