@@ -5,7 +5,7 @@
 
 A *standing order* tells a worker to probe a check at its interval. The worker decides
 nothing. It returns the check at the first result that differs from the last one, and
-whenever it cannot probe in time. From there on, the check takes the usual way.
+if it has no room for the probe. From there on, the check takes the usual way.
 
 1. A check is in the scheduler or has one standing order, never both.
 2. Only a reported pass renews a lease. An order by itself proves nothing.
@@ -17,6 +17,9 @@ whenever it cannot probe in time. From there on, the check takes the usual way.
 5. Orders run only while the workers use less than half of the room for probes, and
    their probes reduce the scheduler's room. So the scheduler alone deals with a
    shortage.
+6. A worker that lacks CPU keeps its orders, and reports its lag. Returning them would
+   cost more CPU, so the overload would never end. The leader recalls an order before
+   its lease could end.
 """
 
 import asyncio
@@ -46,6 +49,8 @@ class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     number: int
     target: ProbeTarget
+    # See ``RunningCheck.holder``.
+    holder: str
     due_s: float
     period_s: float
     # Those of the pass that the leader knows.
@@ -160,8 +165,10 @@ class StandingOrders:
         self._scheduler.drop(checked)
         number = checked.order = next(_numbers)
         self._given[number] = _Given(checked, period_s, due_s)
-        cause, is_warning = result.cause, result.is_warning
-        order = StandingOrder(number, target, due_s, period_s, cause, is_warning)
+        expected = result.cause, result.is_warning
+        order = StandingOrder(
+            number, target, checked.holder(), due_s, period_s, *expected
+        )
         self._workers.stand(order)
 
     def recall(self, checked: RunningCheck, by_s: float = inf) -> None:

@@ -14,8 +14,6 @@ from registry.ports import Clock, ProbeResult, ProbeTarget
 
 # A leader that sends nothing for so long has stopped, and another one may be checking.
 LEADER_SILENT_S = 2.0
-# A check that is later goes back. Returning it costs the leader more than a short wait.
-MAX_LAG_S = 1.0
 # How long a pass and a returned check may wait for a report.
 PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
 
@@ -42,7 +40,9 @@ class Repeater:
     def __init__(self, process: Process, clock: Clock) -> None:
         self._loop = asyncio.get_running_loop()
         self._process, self._clock = process, clock
-        self.scheduler: Scheduler[int] = Scheduler(self, self, clock, MAX_AT_ONCE)
+        self.scheduler: Scheduler[int] = Scheduler(
+            self, self, clock, MAX_AT_ONCE, lambda number: self._orders[number].holder
+        )
         self._orders: dict[int, StandingOrder] = {}
         self._probing: set[int] = set()
         self._room, self._heard_s = 0, -inf
@@ -69,25 +69,21 @@ class Repeater:
         progress.has_room = self._process.running < self._room
         return progress
 
-    def target(self, number: int) -> ProbeTarget | None:
-        if self.scheduler.lag_s > MAX_LAG_S:
-            self._return(number)
-            return None
+    def target(self, number: int) -> ProbeTarget:
         self._probing.add(number)
         return self._orders[number].target
 
     def probe(self, target: ProbeTarget) -> asyncio.Future[ProbeResult]:
-        answer, queued_s = self._loop.create_future(), self._clock.now_s()
-        self._process.queue(target.work, partial(self._probe, target, queued_s, answer))
+        answer = self._loop.create_future()
+        self._process.queue(target.work, partial(self._probe, target, answer))
         return answer
 
     async def _probe(
-        self, target: ProbeTarget, queued_s: float, answer: asyncio.Future[ProbeResult]
+        self, target: ProbeTarget, answer: asyncio.Future[ProbeResult]
     ) -> None:
-        now_s, result = self._clock.now_s(), None
-        is_led = now_s < self._heard_s + LEADER_SILENT_S
-        is_in_time = now_s < queued_s + MAX_LAG_S
-        if is_led and is_in_time and self._process.running < self._room:
+        result = None
+        is_led = self._clock.now_s() < self._heard_s + LEADER_SILENT_S
+        if is_led and self._process.running < self._room:
             self._progress.work += target.work
             self._process.report_within(PASS_WAITS_S)
             result = await self._process.probe(target)

@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from registry.health.leases.check_plan import CheckSettings
-from registry.health.workers.repeater import LEADER_SILENT_S, MAX_LAG_S
+from registry.health.workers.repeater import LEADER_SILENT_S
 from registry.model import Check, CheckState, NamedCheck, Status
 from registry.node.leader_duties import Duties
 from registry.ports import ProbeResult
@@ -177,18 +177,17 @@ async def test_silent_worker_renews_and_loses_no_lease_and_its_checks_are_late()
 
 
 @virtually
-async def test_lagging_worker_returns_its_checks():
+async def test_lagging_worker_loses_no_lease():
     world = Staffed()
     queue, loop = world.workers.queue, asyncio.get_running_loop()
     async with world.leading():
         await world.register(ttl_seconds=30.0)
         await world.until(lambda: world.workers.passes)
-        world.workers.queue = partial(loop.call_later, MAX_LAG_S + 0.5, queue)
-        await asyncio.sleep(2 * LEASE_S)
+        world.workers.queue = partial(loop.call_later, 2 * LEASE_S, queue)
+        await asyncio.sleep(6 * LEASE_S)
 
-        assert world.workers.passes == 1
-        assert world.observer.checks[True] >= 8
-        assert world.commands("expire") == world.observer.checks[False] == 0
+        assert world.observer.checks[True] <= 5
+        assert world.commands("expire") == 0
 
 
 @virtually
