@@ -121,6 +121,8 @@ class Condition:
     is_overloaded: bool = False
     # The read replicas that are connected to it, or have lately fallen silent.
     readers: tuple[str, ...] = ()
+    # A member tells this only to read replicas; 0 while unknown.
+    memory_limit_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

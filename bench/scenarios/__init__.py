@@ -44,6 +44,7 @@ SCENARIOS = {
     "platform": Scenario("platform_day", takes_url=True, peers=("last",)),
     "platform-consul": Scenario("platform_consul", peers=("consul",)),
     "capacity": Scenario("capacity", takes_url=True),
+    "read-replicas": Scenario("read_replicas"),
     "flood": Scenario("flood", takes_url=True),
     "crowd": Scenario("crowd", peers=("consul",)),
     "failover": Scenario("failover", peers=("etcd",)),

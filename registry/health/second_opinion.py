@@ -447,7 +447,7 @@ class OpinionGiver(Listener):
     def _probes(self, asked: _Asked) -> list[Awaitable[ProbeResult]]:
         """Return the probes to make, or none if the answer would be useless."""
         view = self._context.view()
-        if not view.caught_up or view.leader != asked.leader:
+        if not view.caught_up or view.is_reader or view.leader != asked.leader:
             return []
         if self._clock.now_s() - asked.at_s > WORTH_S:
             return []

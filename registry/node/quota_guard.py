@@ -4,7 +4,8 @@ Python keeps the memory of removed small objects for new small ones. So large va
 that follow a leak of small ones need more memory than ``quotas.memory_model`` plans.
 
 A replica holds what the others accept, too. So all replicas lower their quotas while
-any member reports ``SHORT``.
+any member reports ``SHORT``. For the same reason, a read replica with more memory than
+its feeder accepts only as much as the feeder would.
 """
 
 from collections.abc import Callable
@@ -12,7 +13,8 @@ from math import inf
 
 import structlog
 
-from registry.limits.quotas.memory_model import MIB, state_bytes
+from registry.limits.quotas.memory_model import MIB, quota_bytes, state_bytes
+from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
 # Shares of the memory limit, without caches, figures and connections, which give way.
@@ -59,10 +61,10 @@ class QuotaGuard:
         if share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE):
             self._short_until_s = now_s + RELIEVED_FOR_S
         self._is_short = now_s < self._short_until_s
-        conditions = (member.condition for member in context.view().members)
-        must_lower = self._is_short or any(
-            c and SHORT in c.degraded for c in conditions
-        )
+        conditions = [m.condition for m in context.view().members if m.condition]
+        if told := [c.memory_limit_bytes for c in conditions if c.memory_limit_bytes]:
+            self._follow_limit(min(self._limit_bytes, *told))
+        must_lower = self._is_short or any(SHORT in c.degraded for c in conditions)
         if must_lower and not self._is_lowered:
             held = state_bytes(context.catalog, context.keys.store, context.locks.store)
             fitting = max(held, LEAST_BYTES, int(LEAST_SHARE * self._usual_bytes))
@@ -72,6 +74,12 @@ class QuotaGuard:
         elif self._is_lowered and not must_lower:
             quotas.quota_bytes = self._usual_bytes
         self._is_lowered = must_lower
+
+    def _follow_limit(self, limit_bytes: int) -> None:
+        self._usual_bytes = quota_bytes(limit_bytes)
+        self._context.keys.room_pct = room_for_keys_pct(limit_bytes)
+        if not self._is_lowered:
+            self._context.quotas.quota_bytes = self._usual_bytes
 
     def _share(self, used_bytes: int) -> float:
         return (used_bytes - self._connections_bytes()) / self._limit_bytes

@@ -185,6 +185,7 @@ class Replication:
             tuple(self.degraded()),
             self.access_digest(),
             is_overloaded=self.is_overloaded(),
+            memory_limit_bytes=self.memory_limit_bytes,
         )
 
     def counters(self) -> dict[str, float]:
@@ -197,6 +198,7 @@ class Replication:
             stats = self.links.stats()
             found["registry_raft_links_up"] = stats.outgoing_up
             found["registry_raft_links_rejected_total"] = sum(stats.refused.values())
+            found["registry_raft_link_messages_sent_total"] = stats.frames_out
             found["registry_raft_link_bytes_sent_total"] = stats.bytes_out
             found["registry_raft_link_bytes_received_total"] = stats.bytes_in
         return found

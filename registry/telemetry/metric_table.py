@@ -319,6 +319,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_links_up": (GAUGE, "Open connections to peers"),
         "registry_raft_links_rejected_total": (COUNTER, "Connections rejected at the"
             " Raft port"),
+        "registry_raft_link_messages_sent_total": (COUNTER, "Messages sent to peers"),
         "registry_raft_link_bytes_sent_total": (COUNTER, "Bytes sent to peers"),
         "registry_raft_link_bytes_received_total": (COUNTER, "Bytes received from"
             " peers"),

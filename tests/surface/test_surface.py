@@ -31,6 +31,7 @@ pytestmark = pytest.mark.e2e
 LINK_METRICS = {
     "registry_raft_link_bytes_received_total",
     "registry_raft_link_bytes_sent_total",
+    "registry_raft_link_messages_sent_total",
     "registry_raft_links_rejected_total",
     "registry_raft_links_up",
     "registry_raft_feeder_changes_total",

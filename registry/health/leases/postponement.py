@@ -1,9 +1,9 @@
-"""Stops lease time while a voter is overloaded, but not for long.
+"""Stops lease time while a voter or a read replica is overloaded, but not for long.
 
 An overloaded replica may not take its clients' renewals, so that time must not count
 against them (I4). But dead instances stay listed meanwhile, and one throttled follower
 or one noisy client must not hide an outage. So the stops are limited. Each replica
-decides for its own clock, from what the voters report each second.
+decides for its own clock, from what the others report each second.
 """
 
 from collections import deque
@@ -26,12 +26,12 @@ class Postponement:
         self.total_s = 0.0
 
     def _is_wanted(self, view: ClusterView) -> bool:
-        """True if a voter is overloaded. A silent peer has no condition."""
+        """True if a replica is overloaded. A silent peer has no condition."""
         return any(
             self._own.is_present
-            if voter.node_id == view.node_id
-            else voter.condition is not None and voter.condition.is_overloaded
-            for voter in view.voters
+            if one.node_id == view.node_id
+            else one.condition is not None and one.condition.is_overloaded
+            for one in (*view.voters, *view.readers)
         )
 
     def takes(self, view: ClusterView, now_s: float, span_s: float) -> bool:

@@ -3,10 +3,10 @@
 A load balancer chooses a replica only for a new connection. So after a rolling restart,
 the replica that restarted last would get no clients back.
 
-Each second, a replica ends its oldest connections, and a busy leader ends younger ones,
-too. A connection ends after its next response, which says ``Connection: close``. So no
-request fails. Only a few connections end each second, because each costs a handshake:
-a crowd that came together does not come back together.
+Each second, a replica ends its oldest connections, and a busy leader or read replica
+ends younger ones, too. A connection ends after its next response, which says
+``Connection: close``. So no request fails. Only a few connections end each second,
+because each costs a handshake: a crowd that came together does not come back together.
 
 Envoy counts the end of an xDS stream as a failure, and people alert on that. So such a
 stream ends only if it was opened while its client could not choose among all members.
@@ -87,7 +87,9 @@ class Lifetimes:
         if is_whole:
             whole_for_s = now_s - self._missing_s - RETURNS_WITHIN_S
             self._end_old(self.xds_streams, max(MAX_AGE_S, whole_for_s))
-        if self._cores >= BUSY_CORES and view.leader == view.node_id:
+        if self._cores >= BUSY_CORES and (
+            view.is_reader or view.leader == view.node_id
+        ):
             self._end(self.connections, BUSY_AGE_S, SHED_AT_ONCE, "load")
 
     def _end_old(self, opened: Opened, age_s: float) -> None:

@@ -17,13 +17,14 @@ from registry.state.catalog.indexes import host_value
 def node_of(client: Client, context: Context) -> str:
     """Return the node of a client's agent, which is also that of its sessions.
 
-    That is the client's address. On the shared agent, a replica's machine has the name
-    of that replica instead.
+    That is the client's address. On the shared agent, a member's machine has the name
+    of that member instead.
     """
     machine = client.machine
     if client.has_own_agent:
         return machine
-    if machine == own_machine(context.config):
+    is_member = not context.config.cluster.read_replica
+    if is_member and machine == own_machine(context.config):
         return context.node_id
     there = (name for name, host in replicas(context) if host_value(host) == machine)
     return next(there, machine)

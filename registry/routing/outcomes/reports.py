@@ -250,7 +250,8 @@ class Reports(Listener):
         others: frozenset[str] = frozenset()
         if any(report.pick for report in reports):
             view = self._context.view()
-            others = frozenset(m.node_id for m in view.members) - {view.node_id}
+            replicas = (*view.members, *view.readers)
+            others = frozenset(one.node_id for one in replicas) - {view.node_id}
         for report in reports:
             pick = report.pick
             is_plain = not (pick or report.retry or report.key_hash)

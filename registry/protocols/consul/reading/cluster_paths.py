@@ -70,7 +70,8 @@ class ClusterPaths:
     async def _self(self, request: web.Request) -> web.Response:
         """Describe this replica, under the name and address of the client's agent."""
         view, client = self._view(), client_of(request, self._context.config)
-        own = (self._member(m) for m in view.members if m.node_id == view.node_id)
+        replicas = (*view.members, *view.readers)
+        own = (self._member(m) for m in replicas if m.node_id == view.node_id)
         name, member = agents.node_of(client, self._context), next(own, {})
         if client.has_own_agent or name != view.node_id:
             member |= {"Name": name, "Addr": client.machine}

@@ -122,7 +122,7 @@ class RouteApi(Endpoints):
             source = Source(
                 (self, name), lambda: None, partial(self._pick_plainly, name)
             )
-        body = orjson.dumps(self._document(picked))
+        body = orjson.dumps(self._document(picked, request))
         return Reply(200, (*headers.items(), JSON_TYPE), body, source)
 
     @Endpoint(
@@ -246,11 +246,24 @@ class RouteApi(Endpoints):
         if is_fresh:
             wanted = replace(wanted, is_fresh=True)
         try:
-            return self._document(self._pick(request, wanted))
+            return self._document(self._pick(request, wanted), request)
         except RegistryError as error:
             return {"service": wanted.name, "problem": problem_document(error)}
 
-    def _document(self, picked: Picked) -> dict[str, object]:
+    def _own_address(self, request: Request | None) -> str:
+        view = self._context.view()
+        if view.is_reader and request is not None:
+            # Read replicas share a name and a certificate, behind a load balancer.
+            scheme = "https" if self._context.config.tls.cert_file else "http"
+            host = request.headers.get("Host")
+            return f"{scheme}://{host}" if host else ""
+        return next(
+            (m.advertise for m in view.members if m.node_id == view.node_id), ""
+        )
+
+    def _document(
+        self, picked: Picked, request: Request | None = None
+    ) -> dict[str, object]:
         document: dict[str, object] = {
             "service": picked.service,
             "index": picked.index,
@@ -265,9 +278,7 @@ class RouteApi(Endpoints):
             document["lease_ms"] = round((lease.ends_s - lease.began_s) * 1000)
             if lease.is_permit:
                 document["trial"] = True
-            view = self._context.view()
-            own = (m.advertise for m in view.members if m.node_id == view.node_id)
-            if address := next(own, ""):
+            if address := self._own_address(request):
                 document["report_to"] = f"{address}/report"
         document["instance"] = _chosen_fields(picked)
         if picked.alternates:
