@@ -43,8 +43,8 @@ MAX_READERS = 32
 WINDOW_BYTES = 4 * 1024 * 1024
 # After sending entries, the next ones are gathered for this long.
 GATHER_S = 0.005
-# Writes of different read replicas are proposed at most this often, so that more read
-# replicas do not make more log entries.
+# A write that follows another read replica's waits this long for further ones, so that
+# more read replicas do not make more log entries.
 PACE_S = 0.01
 # A read replica has one write under way, besides those that it has given up.
 MAX_WRITES = 16
@@ -404,10 +404,9 @@ class Feed:
             self._send(reader.peer, written)
 
     async def _pace(self, reader: _Reader) -> None:
-        """Wait for the next release of writes, if another read replica wrote last."""
         (at_s, writer), now_s = self._released, self._loop.time()
         if at_s < now_s:
-            at_s = now_s if writer == reader.peer else max(now_s, at_s + PACE_S)
+            at_s = now_s if writer == reader.peer else now_s + PACE_S
         self._released = at_s, reader.peer
         if at_s > now_s:
             await asyncio.sleep(at_s - now_s)

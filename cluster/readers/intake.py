@@ -54,6 +54,11 @@ class Intake:
         self.heard_s = self.complete_s = -inf
         self.snapshots = self.comparisons = 0
 
+    @property
+    def is_receiving(self) -> bool:
+        """True while a part of a snapshot has arrived."""
+        return bool(self._chunks)
+
     def subscribe(self) -> int:
         """Begin a subscription, and return the index that it continues."""
         self.subscription += 1

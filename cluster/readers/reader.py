@@ -162,6 +162,8 @@ class Reader:
         self._choose()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
+        # On a slow link, a status waits behind the feed. That is no silence.
+        self._sources[peer].unanswered = 0
         match message := messages.decode(messages.to_reader, frame):
             case Entries() | Piece():
                 self._intake.take(message, len(frame))
@@ -213,7 +215,7 @@ class Reader:
         self._send(source.node_id, poll)
 
     def _on_status(self, source: Source, status: Status) -> None:
-        source.view, source.asked_s, source.unanswered = status.view, status.sent_s, 0
+        source.view, source.asked_s = status.view, status.sent_s
         if source is not self._feeder:
             return
         self._intake.note(status)
@@ -238,6 +240,8 @@ class Reader:
         if self._is_over or (self._intake.is_restoring and former not in fit):
             self._feeder = None
         if self._is_over or self._intake.is_restoring:
+            return
+        if self._intake.is_receiving and former in fit and not former.is_silent:
             return
         random = self._surroundings.random
         feeder = self._feeder = choose(fit, former, self._config.node_id, random)

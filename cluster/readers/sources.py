@@ -9,12 +9,15 @@ from random import Random
 
 from cluster.status import REMOVED, ClusterView, Role
 
-# A member is silent after this many polls without a status.
+# A member is silent after this many polls without a message.
 SILENT_POLLS = 5
 # A member is stale if it has not heard its leader for this long.
 STALE_S = 0.6
-# The chance, at each choice, to move to an equally good member that feeds fewer read
-# replicas. It is small, so that they do not all move at once.
+# This many read replicas share a feeder before the next member gets any. Their writes
+# then share its log entries, each of which costs the leader the same.
+GROUP = 8
+# The chance, at each choice, to move to a member that is no better, but comes first by
+# GROUP. It is small, so that the read replicas do not all move at once.
 BALANCE_CHANCE = 0.01
 
 
@@ -38,10 +41,15 @@ class Source:
         return not view.stopping and REMOVED not in view.degraded
 
     @property
+    def is_silent(self) -> bool:
+        """True if nothing has arrived for several polls."""
+        return self.unanswered >= SILENT_POLLS
+
+    @property
     def is_current(self) -> bool:
         """True if it answers, and follows a leader closely."""
         view = self.view
-        if view is None or self.unanswered >= SILENT_POLLS:
+        if view is None or self.is_silent:
             return False
         return view.leader is not None and view.age_s <= STALE_S
 
@@ -51,16 +59,17 @@ class Source:
         view = self.view
         assert view is not None
         return (
-            self.unanswered >= SILENT_POLLS,
+            self.is_silent,
             not self.is_current,
             "disk_low" in view.degraded,
             view.role is Role.LEADER,
         )
 
-    def others_fed(self, me: str) -> int:
-        """Return how many other read replicas it feeds."""
+    def turn(self, me: str) -> tuple[int, str]:
+        """Return its place among equally good feeders, for the read replica ``me``."""
         readers = self.view.readers if self.view else ()
-        return sum(r.feeder == self.node_id and r.node_id != me for r in readers)
+        others = sum(r.feeder == self.node_id and r.node_id != me for r in readers)
+        return others // GROUP, self.node_id
 
 
 def choose(
@@ -69,8 +78,7 @@ def choose(
     """Return the best feeder among ``fit``; the present one, if it is as good."""
     if not fit:
         return None
-    best = min(fit, key=lambda one: (one.flaws, one.others_fed(me), random.random()))
+    best = min(fit, key=lambda one: (one.flaws, one.turn(me)))
     if present is None or present not in fit or best.flaws < present.flaws:
         return best
-    is_emptier = best.others_fed(me) < present.others_fed(me)
-    return best if is_emptier and random.random() < BALANCE_CHANCE else present
+    return best if random.random() < BALANCE_CHANCE else present

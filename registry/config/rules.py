@@ -25,6 +25,7 @@ from registry.support.parsing.placeholders import placeholder_in
 LONE_NODE_ID = "registry"
 # As in `cluster.members`, which the command line must not load.
 MAX_MEMBERS = 7
+READER_ID = "read-replica.service-registry"
 MEMBER_COUNTS = range(1, MAX_MEMBERS + 1, 2)
 _TLS = ("raft_tls_cert_file", "raft_tls_key_file", "raft_tls_ca_file")
 

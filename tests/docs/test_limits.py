@@ -7,6 +7,7 @@ from opentelemetry.sdk.trace.export import _DEFAULT_MAX_QUEUE_SIZE
 
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
+from cluster.readers import feed
 from registry import errors
 from registry.client.asking import transport
 from registry.client.asking.addresses import MAX_REPLICAS
@@ -460,6 +461,10 @@ BOUNDS = {
     "audit records of one kind": _size(audit.MAX_KIND_BYTES),
     "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
     # Disk and snapshots
+    "connected read replicas": str(feed.MAX_READERS),
+    "snapshots that a member sends to read": "1",
+    "applied entries that a member keeps": _size(Limits().trailing_bytes),
+    "time in which a read replica takes": f"{feed.STUCK_S:g} s",
     "free inodes that a replica": str(disk_room.MIN_INODES),
     "snapshots fetched at once": f"{snapshot.MAX_AT_ONCE}",
     "log that the leader": (

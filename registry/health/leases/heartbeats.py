@@ -109,6 +109,7 @@ class HeartbeatBatcher(Listener):
         self._batch_delay = BatchDelay()
         self._count_replicas_s = -inf
         self._is_stopping = False
+        self._is_reader = context.view().is_reader
         self._gathering = _Gathering(self._loop)
         # A batch with this many ids is sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
@@ -236,6 +237,10 @@ class HeartbeatBatcher(Listener):
         if (lease := self._lease(service_id)) is not None:
             gathering.held_keys.add(instance_key(lease.registration))
         gathering.earliest_s = min(gathering.earliest_s, deadline_s)
+        if self._is_reader:
+            # All read replicas send at the same moments, and so share one log entry.
+            wall_s = self._context.clock.wall_ms() / 1000
+            wait_s = min(wait_s, LONG_WAIT_S - wall_s % LONG_WAIT_S)
         self._send_by(now_s + wait_s)
 
     def _send_by(self, due_s: float) -> None:

@@ -51,11 +51,16 @@ def _host() -> Iterator[Host]:
     help="This replica's address for clients. Default: its host in --peers.",
 )
 @click.option(
+    "--read-replica",
+    is_flag=True,
+    help="Run a read replica of the peers: docs/operations/read-replicas.md.",
+)
+@click.option(
     "--no-start", is_flag=True, help="Do not start it yet, as before a restore."
 )
 def install(
     *, node_id: str | None, peers: str | None, credentials: Path | None,
-    raft_key: Path | None, advertise: str | None, no_start: bool,
+    raft_key: Path | None, advertise: str | None, read_replica: bool, no_start: bool,
 ) -> None:  # fmt: skip
     """Run a replica on this machine, now and after each boot.
 
@@ -70,7 +75,7 @@ def install(
     Example:
       registry systemd install --node-id a --peers a=h1:8101,b=h2:8101,c=h3:8101
     """
-    changes = {}
+    changes = {replica.READ_REPLICA: "1"} if read_replica else {}
     for option, setting, value in (
         ("--node-id", replica.NODE_ID, node_id),
         ("--peers", replica.PEERS, peers),

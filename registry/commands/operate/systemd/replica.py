@@ -23,7 +23,7 @@ from registry.commands.operate.systemd.host import (
 )
 from registry.commands.printing.output import say
 from registry.config.load import load, read_unchecked
-from registry.config.rules import LONE_NODE_ID
+from registry.config.rules import LONE_NODE_ID, READER_ID
 from registry.config.settings import Config
 from registry.support.wording.enumerations import listed
 
@@ -32,6 +32,7 @@ UNIT = "service-registry.service"
 DATA = "var/lib/service-registry"
 WRAPPER = "usr/local/bin/registry"
 NODE_ID, PEERS = "SERVICE_REGISTRY_NODE_ID", "SERVICE_REGISTRY_PEERS"
+READ_REPLICA = "SERVICE_REGISTRY_READ_REPLICA"
 START_S = 60
 # A replica first reports before it reads its disk, which may still fail. Its second
 # report comes 5 s later.
@@ -66,7 +67,9 @@ def install(
         _check_same_replica(former, node_id)
     else:
         _require_members(changes)
-    credentials = _credentials(host, node_id, folder, raft_key)
+    is_reader = read_unchecked({**former, **changes}).cluster.read_replica
+    certified = READER_ID if is_reader else node_id
+    credentials = _credentials(host, certified, folder, raft_key)
     if credentials and host.etc.exists() and (why := host.obstacle(host.etc, account)):
         raise CommandFailed(f"the service could not use its credentials: {why}")
     text = environment_file.updated(text, {**changes, **targets_of(credentials)})

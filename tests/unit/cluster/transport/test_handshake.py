@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.members import READER_ID
 from cluster.transport.handshake import Established, Initiator, Party, Responder
 from cluster.transport.keys import SharedKey
 from cluster.transport.reasons import HandshakeFailed, Reason
@@ -312,3 +313,27 @@ def test_each_handshake_asks_for_a_new_hello() -> None:
     shake(a.dial(), b.answer())
 
     assert [hello for _, hello in b.heard] == [b"first", b"second"]
+
+
+def test_a_read_key_admits_only_read_replicas() -> None:
+    read_key, reader = SharedKeys((ONE.for_readers(),)), f"{READER_ID}/r1"
+
+    _, accepted = shake(Side(reader, read_key).dial(), Side("b").answer())
+
+    assert accepted.peer == reader
+    as_member = Side("a", read_key).dial().start()
+    assert refused(Side("b").answer().receive, as_member).reason is Reason.UNKNOWN_KEY
+
+
+def test_the_read_replicas_certificate_is_never_a_members() -> None:
+    names, reader = (READER_ID, "a", "b"), f"{READER_ID}/r1"
+
+    _, accepted = shake(Side(reader, TLS).dial(), Side("b", TLS).answer(names))
+
+    assert accepted.peer == reader
+    for claimed in ("a", READER_ID):
+        offered = Side(claimed, TLS).dial().start()
+        failed = refused(Side("b", TLS).answer(names).receive, offered)
+        assert failed.reason is Reason.WRONG_CERTIFICATE
+    with pytest.raises(HandshakeFailed):
+        Side("a", TLS).dial(names=names).start()

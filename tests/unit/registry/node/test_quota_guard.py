@@ -14,12 +14,13 @@ from tests.unit.registry.routing.traffic.figures_world import World
 pytestmark = pytest.mark.usefixtures("own_caches")
 
 
-async def quotas_mib(*steps, connections_mib=0, of_peer=(), step_s=30):
+async def quotas_mib(*steps, connections_mib=0, of_peer=(), peer_mib=0, step_s=30):
     """Each step has the size of the process, and that of the keys."""
     replica, size_bytes, found = World(replicas="a").a, 0, []
     context, value = replica.context, bytes(MIB * 8 // 9)
     context.quotas.quota_bytes = 256 * MIB
-    peer = MemberView("b", "", True, 1, 0.0, condition=Condition(degraded=of_peer))
+    said = Condition(degraded=of_peer, memory_limit_bytes=peer_mib * MIB)
+    peer = MemberView("b", "", True, 1, 0.0, condition=said)
     view = replace(context.view(), members=(peer,))
     context = replace(context, view=lambda: view)
     guard = QuotaGuard(context, 512 * MIB, lambda: connections_mib * MIB)
@@ -40,6 +41,11 @@ async def test_the_quota_stays_at_the_size_of_the_state_until_there_is_room_agai
     steps = (430, 90), (440, 100), (450, 110), (430, 110), (420, 110)
 
     assert await quotas_mib(*steps) == [256, 100, 100, 100, 256]
+
+
+async def test_a_read_replica_accepts_no_more_than_its_feeder_can_hold():
+    assert await quotas_mib((200, 1), peer_mib=256) == [85]
+    assert await quotas_mib((200, 1), peer_mib=1024) == [256]
 
 
 async def test_a_short_relief_does_not_restore_the_quota():

@@ -1,7 +1,9 @@
 """`registry keygen` makes a private key file, and never replaces one."""
 
+import hmac
 import resource
 import stat
+from base64 import urlsafe_b64encode
 from pathlib import Path
 
 from click.testing import CliRunner
@@ -21,6 +23,17 @@ def test_a_key_file_is_private_and_never_replaced(tmp_path: Path) -> None:
     assert content.startswith("srk1:")
     assert file.read_text() == content
     assert "exists already" in second.output
+
+
+def test_the_read_key_follows_from_the_raft_key(tmp_path: Path) -> None:
+    file = tmp_path / "raft.key"
+    file.touch(0o600)
+    file.write_text(f"srk1:{'A' * 43}\n")
+
+    made = CliRunner().invoke(root, ["keygen", "--read-replicas", str(file)])
+
+    derived = hmac.digest(bytes(32), b"service-registry read replicas", "sha256")
+    assert made.output == f"srr1:{urlsafe_b64encode(derived).decode().rstrip('=')}\n"
 
 
 def test_without_a_file_the_key_goes_to_stdout() -> None:

@@ -16,10 +16,10 @@ STEP_S = 0.2
 
 
 class Leader:
-    def __init__(self, *, is_peer_overloaded=False, peer_votes=True):
+    def __init__(self, *, is_peer_overloaded=False, peer_votes=True, readers=()):
         said = Condition(is_overloaded=is_peer_overloaded)
         peer = MemberView("b", "", True, 0, 0.0, votes=peer_votes, condition=said)
-        view = replace(LEADING, members=(LEADING.members[0], peer))
+        view = replace(LEADING, members=(LEADING.members[0], peer), readers=readers)
         self.clock, self.lease_clock, self.own = FakeClock(), LeaseClock(), Overload()
         self.feed = LeaseClockFeed(self.lease_clock, self.clock, lambda: view, self.own)
         self.counted_of(1)
@@ -37,6 +37,13 @@ def test_the_time_of_an_overloaded_voter_does_not_count():
     assert Leader().counted_of(10) == 10
     assert Leader(is_peer_overloaded=True).counted_of(10) == 0
     assert Leader(is_peer_overloaded=True, peer_votes=False).counted_of(10) == 10
+
+
+def test_the_time_of_an_overloaded_read_replica_does_not_count():
+    said = Condition(is_overloaded=True)
+    reader = MemberView("r1", "", True, 0, 0.0, votes=False, condition=said)
+
+    assert Leader(readers=(reader,)).counted_of(10) == 0
 
 
 def test_an_endless_overload_postpones_only_for_the_stated_time():

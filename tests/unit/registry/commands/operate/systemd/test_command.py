@@ -85,6 +85,7 @@ def credentials(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with chdir(folder):
         for line in (
             "certificate create a=host1 b=host2 c=host3",
+            "certificate create read-replica.service-registry=host4",
             "token create tokens.toml --name ops --admin",
             "keygen raft.key",
         ):
@@ -130,6 +131,14 @@ def test_a_replica_gets_only_its_own_credentials(machine: FakeMachine) -> None:
     assert "/opt/service-registry" not in unit
 
 
+def test_a_read_replica_gets_the_shared_certificate(machine: FakeMachine) -> None:
+    machine.run(f"{SECURE} --read-replica --node-id r1 --advertise https://host4:8100")
+
+    shared = Path("read-replica.service-registry.key").read_text()
+    assert (machine.host.etc / "raft-tls.key").read_text() == shared
+    assert "SERVICE_REGISTRY_READ_REPLICA=1\n" in machine.settings.read_text()
+
+
 def test_a_second_run_renews_only_the_unit(machine: FakeMachine) -> None:
     machine.run(SECURE)
     edited = f'{machine.settings.read_text()}# ours\nSERVICE_TTL = "30"\n'
@@ -168,6 +177,9 @@ def test_no_start_leaves_a_data_directory_for_a_restore(machine: FakeMachine) ->
         (BARE, "need a key or TLS"),
         (f"{WITH_KEY} --peers ''", "--peers is empty"),
         (f"{WITH_KEY} --node-id d", "is not one of the peers"),
+        (f"{WITH_KEY} --read-replica", "is a member's id"),
+        (f"{WITH_KEY} --read-replica --node-id r1", "must not have the Raft key"),
+        (f"{BARE} --read-replica --node-id r1", "keygen --read-replicas"),
         (f"{BARE} --raft-key a.key", "a.key"),
         (f"{SECURE} --node-id d", "no such file: d.key, d.pem"),
         (f"{SECURE} --node-id ca", "the authority's key"),
