@@ -44,7 +44,8 @@ COMPLETE_MS = int(ROUND_S * 1000) + 1_000
 # The total time of a round's pauses. It must fit into the extra second above.
 RESTS_S = 0.5
 # The most commands that a replica writes in a round, and the most that it remembers.
-MAX_COMMANDS, MAX_KEPT = 4, 250
+# That is a minute of the most members and read replicas.
+MAX_COMMANDS, MAX_KEPT = 4, 1_100
 # A service, and the counts of one caller in one round, take about so much memory.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
 # A call that takes this long can make its caller's caller give up.
