@@ -11,19 +11,19 @@ from registry.commands.get_started.dev.command import BASE_PORT_STEP
 BASES = range(10_000, 30_000, 25)
 
 
-def free_base(*, with_next: bool = False) -> int:
+def free_base(*, with_next: bool = False, readers: int = 0) -> int:
     """Reserve all ports of one `registry dev`, and return the first.
 
     ``with_next`` also reserves those that it suggests if its own are taken. Bind with
     SO_REUSEADDR, as ``socket.create_server`` does.
     """
     for base in Random().sample(BASES, len(BASES)):
-        if _claim(base) and (not with_next or _claim(base + BASE_PORT_STEP)):
+        if _claim(base, readers) and (not with_next or _claim(base + BASE_PORT_STEP)):
             return base
     raise AssertionError("no free ports")
 
 
-def _claim(base: int) -> bool:
-    members = plan(base, xds=True, dns=True)
+def _claim(base: int, readers: int = 0) -> bool:
+    members = plan(base, readers, xds=True, dns=True)
     ports = [port for member in members for port in member.ports.values()]
     return all(map(until_exit.claim, ports)) and not taken_ports(members)

@@ -24,6 +24,19 @@ stoppedReplicas: 0
 # Overrides the refusal of one upgrade. Its message names the value.
 upgradeAnyway: ""
 
+# The Deployment NAME-read, which then serves the clients: docs/operations/kubernetes.md#read-replicas.
+readReplicas:
+  enabled: null
+  # 1 to 24. Default: 2. With only one, clients fail when it does.
+  replicas: null
+  # Adds a HorizontalPodAutoscaler, which keeps between `replicas` and this number. It needs the metrics server.
+  maxReplicas: null
+  # Overrides fields of `resources` below. The memory limit must not be lower.
+  resources: {}
+  # A secret to use instead of NAME-read-key. Its key raft.key holds what `registry keygen --read-replicas` prints.
+  # With raft.certificates: instead of NAME-raft-read, with tls.crt, tls.key and ca.crt for the DNS name read-replica.service-registry.
+  existingSecret: ""
+
 # Turns on tokens, tls and networkPolicy. The `enabled` of each overrides it.
 secure: false
 
@@ -162,6 +175,7 @@ monitoring:
   dashboardLabels:
     grafana_dashboard: "1"
   # The scrape job that the alerts and the dashboard look at. Default: NAMESPACE/NAME.
+  # The job of the read replicas has the same name, with -read at its end.
   job: ""
 
 # Lists the pods of Services with the label service-registry/sync=true: docs/guides/sync-kubernetes.md.
@@ -253,7 +267,7 @@ podAnnotations: {}
 # If you raise SERVICE_REGISTRY_CONNECTION_DRAIN, raise this, too.
 terminationGracePeriodSeconds: 30
 
-# The pods of jobs: set-up, test, backup, restore and recovery.
+# The pods of jobs: set-up, hand-over, test, backup, restore and recovery.
 jobs:
   # Backup and restore hold the whole catalog and all keys in memory.
   resources:

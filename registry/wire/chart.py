@@ -1,4 +1,4 @@
-"""What the Helm chart tells its job about an install or upgrade."""
+"""What the Helm chart tells its job about an upgrade, and what the job looks up."""
 
 import msgspec
 
@@ -22,8 +22,26 @@ class Change(msgspec.Struct, frozen=True, rename="camel"):
     is_forced: bool
     # True if the replicas may get settings from sources that the job cannot read.
     has_other_settings: bool
+    # The least number of read replicas after the change: 0 if it removes them, and None
+    # if there are none before and after.
+    read_replicas: int | None = None
 
     @property
     def pod_names(self) -> list[str]:
         """The replicas after the change, in the order of their numbers."""
         return [f"{self.name}-{number}" for number in range(self.pods)]
+
+
+class _Metadata(msgspec.Struct):
+    labels: dict[str, str] = {}
+
+
+class _Status(msgspec.Struct, rename="camel"):
+    available_replicas: int = 0
+
+
+class Workload(msgspec.Struct):
+    """A Pod or a Deployment, as the API server sends it."""
+
+    metadata: _Metadata
+    status: _Status

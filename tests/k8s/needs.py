@@ -35,6 +35,8 @@ CLIENT_SETTINGS = (URL_SETTING, TOKEN_SETTING, f"{TOKEN_SETTING}_FILE", CA_SETTI
 def replicas_keep_name_and_disk(manifests: Manifests) -> Iterator[str]:
     """A voter that returns empty under its old name could vote twice."""
     for pods in manifests.servers():
+        if _value(pods, "SERVICE_REGISTRY_READ_REPLICA"):
+            continue
         if pods.maker["kind"] != "StatefulSet":
             yield f"{pods.name}: replicas need a StatefulSet"
             continue
@@ -206,7 +208,7 @@ def files_of_settings_are_mounted(manifests: Manifests) -> Iterator[str]:
     """Each replica finds its key and its certificates."""
     for pods in manifests.servers():
         name, container = next(pods.containers())
-        for n in range(pods.maker["spec"]["replicas"]):
+        for n in range(pods.maker["spec"].get("replicas", 1)):
             for setting, path in _environment(pods, n).items():
                 if setting.endswith("_FILE") and not _sources_of(pods, container, path):
                     yield f"{name}: {setting}: {path} is not mounted"
@@ -252,7 +254,7 @@ def pods_are_restricted(manifests: Manifests) -> Iterator[str]:
 
 def _calls_the_api_server(manifests: Manifests, pods: Pods) -> bool:
     """Replicas fetch the keys that sign tokens. Other pods would need a role."""
-    is_replica = pods.maker["kind"] == "StatefulSet"
+    is_replica = any(one.name == pods.name for one in manifests.servers())
     if is_replica and _value(pods, "SERVICE_REGISTRY_TOKENS_FILE"):
         return True
     account = "ServiceAccount", pods.spec.get("serviceAccountName")

@@ -126,6 +126,7 @@ CLUSTER_USERS = (
     "registry/replication/",
     "registry/ports.py",  # Names the cluster's values for the other folders.
     "registry/commands/operate/keygen.py",  # Only the cluster knows what a key is.
+    "registry/commands/operate/chart/secrets.py",  # It derives the read key.
 )
 CLIENT = "registry/client/"
 CLIENT_USERS = (

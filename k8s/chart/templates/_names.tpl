@@ -29,6 +29,10 @@ host: {{ $host }}
 url: {{ $scheme }}://{{ $host }}:8100
 job: {{ .Values.monitoring.job | default (printf "%s/%s" .Release.Namespace $name) | quote }}
 raftSecret: {{ .Values.raft.existingSecret | default (print $name "-raft") | quote }}
+{{- /* `--reuse-values` of an older release lacks the defaults of `readReplicas`. */}}
+{{- $read := .Values.readReplicas | default dict }}
+readReplicas: {{ ternary ($read.replicas | default 2) 0 (not (empty $read.enabled)) }}
+readSecret: {{ $read.existingSecret | default (print $name (ternary "-raft-read" "-read-key" .Values.raft.certificates)) | quote }}
 tlsSecret: {{ .Values.tls.existingSecret | default (print $name "-tls") | quote }}
 adminSecret: {{ .Values.tokens.existingAdminSecret | default (print $name "-admin") | quote }}
 backupSecret: {{ .Values.tokens.existingBackupSecret | default (print $name "-backup") | quote }}
@@ -51,6 +55,9 @@ certificates:
   {{- range until $replicas }}
     {{ $name }}-raft-{{ . }}: [{{ $name }}-{{ . }}]
   {{- end }}
+  {{- if and $read.enabled (not $read.existingSecret) }}
+    {{ $name }}-raft-read: [read-replica.service-registry]
+  {{- end }}
 {{- end }}
 {{- end }}
 
@@ -63,6 +70,21 @@ app.kubernetes.io/instance: {{ include "registry.name" . | quote }}
 {{- define "registry.replicaLabels" -}}
 {{ include "registry.labels" . }}
 app.kubernetes.io/component: replica
+{{- end }}
+
+{{- define "registry.readReplicaLabels" -}}
+{{ include "registry.labels" . }}
+app.kubernetes.io/component: read-replica
+{{- end }}
+
+{{/* The pods that clients reach. While read replicas start, the job of setup.yaml gives their label to the members, too. */}}
+{{- define "registry.servingLabels" -}}
+{{- if (.Values.readReplicas).enabled -}}
+{{ include "registry.labels" . }}
+service-registry/serves-clients: "true"
+{{- else -}}
+{{ include "registry.replicaLabels" . }}
+{{- end -}}
 {{- end }}
 
 {{/* Takes: list $ SUFFIX, and optionally a dict with more labels. */}}

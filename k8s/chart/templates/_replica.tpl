@@ -106,8 +106,8 @@ spec:
         - {name: HANA_TLS_CA_FILE, value: /run/secrets/hana-ca/ca.crt}
         {{- end }}
         {{- range $name, $value := .Values.settings }}
-        {{- if regexMatch "^SERVICE_REGISTRY_(NODE_ID|PEERS|ADVERTISE|DATA_DIR|.*BIND|(RAFT_.*|TOKENS?|TLS_CERT|TLS_KEY)_FILE)$" $name }}
-        {{- fail (printf "the chart sets %s itself: remove it from settings, and see the values dns, xds, ipv6, raft, tls and tokens" $name) }}
+        {{- if regexMatch "^SERVICE_REGISTRY_(NODE_ID|READ_REPLICA|PEERS|ADVERTISE|DATA_DIR|.*BIND|(RAFT_.*|TOKENS?|TLS_CERT|TLS_KEY)_FILE)$" $name }}
+        {{- fail (printf "the chart sets %s itself: remove it from settings, and see the values dns, xds, ipv6, raft, readReplicas, tls and tokens" $name) }}
         {{- else if not (kindIs "invalid" $value) }}
         - name: {{ quote $name }}
           {{- /* Kubernetes would replace $(NAME) and $$. */}}

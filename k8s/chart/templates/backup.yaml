@@ -14,7 +14,11 @@ spec:
       backoffLimit: 3
       activeDeadlineSeconds: 1800
       template:
-        {{- $args := list "snapshot" "save" "/backups" "--keep" (toJson .Values.backup.keep) "--url" $r.url }}
+        {{- /* Backups come from the members: the alerts about backups look only at them. */}}
+        {{- $urls := list }}
+        {{- range $r.pods }}{{ $urls = append $urls (printf "%s://%s.%s-headless.%s.svc:8100" $r.scheme . $r.name $.Release.Namespace) }}{{ end }}
+        {{- $url := ternary $r.url (join "," $urls) (empty $r.readReplicas) }}
+        {{- $args := list "snapshot" "save" "/backups" "--keep" (toJson .Values.backup.keep) "--url" $url }}
         {{- include "registry.jobPod" (dict "root" . "component" "backup" "args" $args "claims" $claims "tokenSecret" $r.backupSecret) | nindent 8 }}
 {{- if not .Values.backup.existingClaim }}
 ---

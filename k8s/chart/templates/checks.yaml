@@ -33,6 +33,24 @@
 {{- end -}}
 {{- end -}}
 
+{{- $read := .Values.readReplicas | default dict -}}
+{{- if $r.readReplicas -}}
+{{- $own := first (include "registry.readReplicaPod" . | fromYaml).spec.containers -}}
+{{- $ofMembers := include "registry.memoryLimit" .Values.resources | float64 -}}
+{{- $ofReaders := include "registry.memoryLimit" $own.resources | float64 -}}
+{{- if and $read.maxReplicas (lt (int $read.maxReplicas) (int $r.readReplicas)) -}}
+{{- fail "readReplicas.maxReplicas must not be less than readReplicas.replicas" -}}
+{{- else if and $ofReaders (or (not $ofMembers) (lt $ofReaders $ofMembers)) -}}
+{{- fail "a read replica holds all that a member holds: raise the memory limit in readReplicas.resources to that in resources" -}}
+{{- else if and .Values.raft.existingCertificates (not $read.existingSecret) -}}
+{{- fail "with raft.existingCertificates, set readReplicas.existingSecret: a certificate for the DNS name read-replica.service-registry" -}}
+{{- else if or (eq $r.readSecret $r.raftSecret) (has $r.readSecret .Values.raft.existingCertificates) (regexMatch (printf "^%s-raft-([0-6]|authority)$" $r.name) $r.readSecret) -}}
+{{- fail "readReplicas.existingSecret names a secret of the members, with which a read replica could vote: give it one of its own" -}}
+{{- end -}}
+{{- else if and (not (kindIs "bool" $read.enabled)) (values $read | compact) -}}
+{{- fail "the value readReplicas has no effect: set readReplicas.enabled=true" -}}
+{{- end -}}
+
 {{- range $part := list "ingress" "gateway" -}}
 {{- with get $.Values $part -}}
 {{- if and .enabled (not .host) -}}

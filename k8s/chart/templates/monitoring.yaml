@@ -1,20 +1,24 @@
 {{- /* Each release is a scrape job of its own. Otherwise the leader of one would hide that another has none. */ -}}
 {{- $r := include "registry.release" . | fromYaml -}}
 {{- if .Values.monitoring.serviceMonitor }}
+{{- /* Read replicas have their own job: they have no disk, and one that has gone is no fault. */}}
+{{- $labels := dict "" "replicas-of" }}
+{{- if $r.readReplicas }}{{ $_ := set $labels "-read" "read-replicas-of" }}{{ end }}
+{{- range $suffix, $label := $labels }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-{{ include "registry.metadata" (list . "" .Values.monitoring.labels) }}
+{{ include "registry.metadata" (list $ $suffix $.Values.monitoring.labels) }}
 spec:
   selector:
     matchLabels:
-      service-registry/replicas-of: {{ quote $r.name }}
+      service-registry/{{ $label }}: {{ quote $r.name }}
   endpoints:
     - port: http
       path: /metrics
       interval: 15s
       relabelings:
-        - {action: replace, targetLabel: job, replacement: {{ quote $r.job }}}
+        - {action: replace, targetLabel: job, replacement: {{ print $r.job $suffix | quote }}}
       {{- if $r.tls }}
       scheme: https
       tlsConfig:
@@ -22,6 +26,7 @@ spec:
         ca:
           secret: {name: {{ quote $r.tlsSecret }}, key: ca.crt}
       {{- end }}
+{{- end }}
 {{- end }}
 {{- if .Values.monitoring.alerts }}
 ---

@@ -8,7 +8,7 @@ kind: Service
 spec:
   type: {{ .Values.service.type }}
   selector:
-    {{- include "registry.replicaLabels" . | nindent 4 }}
+    {{- include "registry.servingLabels" . | nindent 4 }}
   ports:
     - {name: http, port: 8100, targetPort: http, appProtocol: {{ $r.scheme }}}
     {{- if .Values.xds.enabled }}
@@ -37,7 +37,7 @@ spec:
   clusterIP: {{ quote . }}
   {{- end }}
   selector:
-    {{- include "registry.replicaLabels" . | nindent 4 }}
+    {{- include "registry.servingLabels" . | nindent 4 }}
   ports:
     - {name: dns, port: 53, targetPort: 8600, protocol: UDP}
     - {name: dns-tcp, port: 53, targetPort: 8600, protocol: TCP}

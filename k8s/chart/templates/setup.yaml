@@ -14,6 +14,10 @@ lets it see nothing of the cluster, and would render new secrets at each sync. T
 {{- $args = concat $args (list $option $secret) -}}
 {{- $names = append $names $secret -}}
 {{- end -}}
+{{- if and $r.readReplicas (not .Values.raft.certificates) (not .Values.readReplicas.existingSecret) -}}
+{{- $args = concat $args (list "--read-key" $r.readSecret $r.raftSecret) -}}
+{{- $names = concat $names (list $r.readSecret $r.raftSecret) | uniq -}}
+{{- end -}}
 {{- if not .Values.certManager.enabled -}}
 {{- range $issuer, $certificates := $r.certificates -}}
 {{- $names = append $names (print $issuer "-authority") -}}
@@ -42,81 +46,29 @@ needs strong rights, so we go without if Helm sees that the number is right. A f
 {{- $change := dict "name" $r.name "pods" (sub $count .Values.stoppedReplicas) "isCountGiven" (not (empty .Values.replicas)) -}}
 {{- $change = merge $change (dict "setsMembers" $setsMembers "revision" $revision "isForced" (eq (toString .Values.upgradeAnyway) $revision)) -}}
 {{- $_ := set $change "hasOtherSettings" (not (empty (or .Values.envFrom .Values.extraVolumes))) -}}
+{{- $movesClients := or $r.readReplicas (lookup "apps/v1" "Deployment" .Release.Namespace (print $r.name "-read")) | empty | not -}}
+{{- if $movesClients }}{{ $_ = set $change "readReplicas" $r.readReplicas }}{{ end -}}
 {{- $replica := include "registry.replicaPod" . | fromYaml -}}
 
-{{- define "registry.setupMetadata" -}}
-{{ include "registry.metadata" (list . "-setup") }}
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- $rules := list -}}
+{{- if $args -}}
+{{- /* Kubernetes cannot limit `create` to names. */ -}}
+{{- $rules = append $rules (dict "resources" (list "secrets") "verbs" (list "create")) -}}
+{{- $rules = append $rules (dict "resources" (list "secrets") "verbs" (list "get") "resourceNames" $names) -}}
 {{- end -}}
+{{- if $setsMembers -}}
+{{- $rules = append $rules (dict "resources" (list "pods/exec") "verbs" (list "get" "create") "resourceNames" $r.pods) -}}
+{{- range untilStep $count 7 1 -}}
+{{- $rules = append $rules (dict "resources" (list "pods") "verbs" (list "get" "delete") "resourceNames" (list (printf "%s-%d" $r.name .))) -}}
+{{- end -}}
+{{- end -}}
+{{- $moving := list (dict "resources" (list "pods") "verbs" (list "get" "patch") "resourceNames" $r.pods) -}}
+{{- $moving = append $moving (dict "apiGroups" (list "apps") "resources" (list "deployments") "verbs" (list "get") "resourceNames" (list (print $r.name "-read"))) -}}
+{{- if $movesClients }}{{ $rules = concat $rules $moving }}{{ end -}}
+{{- $files := pick $replica.metadata.annotations "service-registry/config" -}}
+{{- if $hasEntries }}{{ $_ = set $files "service-registry/tokens" (include "registry.tokensToml" .) }}{{ end -}}
 
-{{- if or $args $setsMembers }}
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-{{ include "registry.setupMetadata" . }}
-rules:
-  {{- if $args }}
-  # Kubernetes cannot limit `create` to names.
-  - {apiGroups: [""], resources: [secrets], verbs: [create]}
-  - {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: {{ toJson $names }}}
-  {{- end }}
-  {{- if $setsMembers }}
-  - {apiGroups: [""], resources: [pods/exec], verbs: [get, create], resourceNames: {{ toJson $r.pods }}}
-  {{- range untilStep $count 7 1 }}
-  - {apiGroups: [""], resources: [pods], verbs: [get, delete], resourceNames: [{{ $r.name }}-{{ . }}]}
-  {{- end }}
-  {{- end }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-{{ include "registry.setupMetadata" . }}
-    helm.sh/hook-weight: "1"
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $r.name }}-setup}
-subjects:
-  - {kind: ServiceAccount, name: {{ $r.name }}-setup, namespace: {{ quote .Release.Namespace }}}
-{{- end }}
-{{- if $r.networkPolicy }}
----
-# Lets the job reach the replicas and the API server, whatever its port, in a namespace that denies all other traffic.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-{{ include "registry.setupMetadata" . }}
-spec:
-  podSelector:
-    matchLabels:
-      {{- include "registry.labels" . | nindent 6 }}
-      app.kubernetes.io/component: setup
-  policyTypes: [Egress]
-  egress: [{}]
-{{- end }}
----
-apiVersion: v1
-kind: ServiceAccount
-{{ include "registry.setupMetadata" . }}
----
-apiVersion: batch/v1
-kind: Job
-{{ include "registry.setupMetadata" . }}
-    helm.sh/hook-weight: "2"
-    helm.sh/hook-output-log-policy: hook-failed
-spec:
-  # The command retries by itself. The deadline is longer than Helm's, so that a pod that does not start stays to be seen.
-  backoffLimit: 0
-  activeDeadlineSeconds: 1800
-  template:
-    metadata:
-      {{- $files := pick $replica.metadata.annotations "service-registry/config" }}
-      {{- if $hasEntries }}{{ $_ = set $files "service-registry/tokens" (include "registry.tokensToml" .) }}{{ end }}
-      {{- $metadata := include "registry.jobMetadata" (list . "setup" $files) | fromYaml }}
-      {{- /* A job with a sidecar may never finish. */}}
-      {{- $noSidecar := dict "labels" (dict "sidecar.istio.io/inject" "false") "annotations" (dict "linkerd.io/inject" "disabled") }}
-      {{- merge $metadata $noSidecar | toYaml | nindent 6 }}
-    spec:
-      restartPolicy: Never
-      serviceAccountName: {{ $r.name }}-setup
-      automountServiceAccountToken: {{ or (not (empty $args)) $setsMembers }}
-      {{- include "registry.pod" . | nindent 6 }}
+{{ include "registry.hookJob" (dict "root" . "component" "setup" "hooks" "pre-install,pre-upgrade" "rules" $rules "annotations" $files) }}
       containers:
         - name: setup
           {{- include "registry.jobContainer" . | nindent 10 }}
@@ -128,6 +80,9 @@ spec:
             {{- end }}
             {{- if $hasEntries }}
             - --check-tokens=/values/tokens.entries
+            {{- end }}
+            {{- if $r.readReplicas }}
+            - --read-replicas
             {{- end }}
             {{- if and $setsMembers (gt (int ($set.spec).replicas) $count) }}
             - --remove-members
@@ -170,3 +125,14 @@ spec:
         {{- end }}
         {{- end }}
       {{- end }}
+
+{{- if $r.readReplicas }}
+{{- /* registry/commands/operate/chart/read_replicas.py explains this second job. */}}
+{{ include "registry.hookJob" (dict "root" . "component" "hand-over" "hooks" "post-upgrade" "rules" $moving "annotations" dict) }}
+      containers:
+        - name: hand-over
+          {{- include "registry.jobContainer" . | nindent 10 }}
+          args: [chart-setup, {{ quote $r.name }}, --hand-over]
+          env:
+            - {name: CHART_CHANGE, value: {{ toJson $change | quote }}}
+{{- end }}

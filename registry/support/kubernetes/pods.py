@@ -8,8 +8,8 @@ from http import HTTPStatus
 import aiohttp
 import msgspec
 
+from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
-from registry.support.kubernetes.secrets import ApiFailed
 
 RUN_S = 60.0
 # Longer than a replica's grace period.

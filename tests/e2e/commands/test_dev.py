@@ -13,6 +13,7 @@ from bench.launchers.dev_ports import free_base
 from bench.launchers.http import TIMEOUT_S, try_ask
 from bench.launchers.waiting import wait_until
 from registry.commands.get_started.dev.cluster import HOST
+from tests.support.pages import Shell
 from tests.support.seed_client import SeedClient, seed_client
 
 pytestmark = pytest.mark.e2e
@@ -78,3 +79,14 @@ def test_what_was_registered_is_there_at_the_next_start_also_by_dns(
         for port in (base + 3, base + 13, base + 23):
             answer = dns.query.udp(query, HOST, timeout=TIMEOUT_S, port=port)
             assert answer.rcode().name == "NOERROR"
+
+
+def test_read_replicas_serve_the_printed_commands_with_tokens_and_tls(tmp_path: Path):
+    base, data = free_base(readers=2), tmp_path / "dev"
+    with dev(base, data, "--secure", "--read-replicas", "2"):
+        said = data.with_suffix(".out").read_text()
+        assert f"r2 (https://{HOST}:{base + 40}): read replica" in said
+        assert f"URL=https://{HOST}:{base + 30},https://{HOST}:{base + 40}\n" in said
+        exports = [line for line in said.splitlines() if "export " in line]
+        use = "registry register web 10.0.0.7 80 --ttl 0 && registry services web"
+        assert "10.0.0.7" in Shell(tmp_path).run("\n".join([*exports, use]))

@@ -80,6 +80,8 @@ VALUES = {
     "cert-manager": EVERYTHING | {"certManager": ON},
     "own secrets": OWN_SECRETS,
     "hana": SECURE | {"hana": HANA | {"caSecret": "hana"}},
+    "read replicas": EVERYTHING | {"readReplicas": ON | {"maxReplicas": 24}},
+    "open read replica": {"readReplicas": ON | {"replicas": 1}},
     "open syncs": {
         "sync": SYNC | {"allNamespaces": True, "writeSlices": ["a", "1"]},
         "links": [*LINKS["links"], NORTH],
@@ -122,7 +124,7 @@ def test_new_version_of_the_chart_alone_changes_nothing(tmp_path):
 def test_any_releases_fit_into_one_namespace():
     taken, replicas = set(), []
     for release in ("no", "1", "a.b", "a-b", "x" * 45, "x" * 52 + "a", "x" * 52 + "b"):
-        manifests = rendered(EVERYTHING, release, "123")
+        manifests = rendered(VALUES["read replicas"], release, "123")
         assert list(mistakes_in(manifests)) == []
         assert {one["metadata"]["namespace"] for one in manifests.documents} == {"123"}
         for kind, name in names_in(manifests):
@@ -166,7 +168,7 @@ def test_only_a_given_number_of_replicas_lets_the_job_into_their_pods():
 
 def test_no_hook_can_refuse_a_rollback():
     assert "rollback" not in json.dumps(
-        [one["metadata"] for one in rendered(EVERYTHING).documents]
+        [one["metadata"] for one in rendered(VALUES["read replicas"]).documents]
     )
 
 
@@ -248,13 +250,13 @@ def test_each_link_gets_only_its_own_right_secrets_and_ports():
 
 
 @pytest.mark.parametrize(
-    "values", [SECURE, SECURE | {"sync": SYNC, "gateway": GATEWAY}]
+    "values", [SECURE, SECURE | {"sync": SYNC, "gateway": GATEWAY, "readReplicas": ON}]
 )
 def test_reused_values_of_an_older_release_get_the_new_defaults(values, tmp_path):
     chart = shutil.copytree(CHART, tmp_path / "chart")
     former = yaml.safe_load((chart / "values.yaml").read_text())
     del former["sync"], former["links"], former["datacenter"], former["hana"]
-    del former["gateway"]
+    del former["gateway"], former["readReplicas"]
     del former["mesh"], former["upgradeAnyway"]
     (chart / "values.yaml").write_text(yaml.safe_dump(former))
     assert rendered(values, chart=chart).documents == rendered(values).documents
@@ -398,6 +400,16 @@ def test_copied_files_are_current(copy, source):
         ({"hana": HANA, "settings": {"HANA_USERNAME": "a"}}, "remove HANA_USERNAME"),
         ({"hana": HANA, "config": {"hana": {"password": "a"}}}, "remove HANA_PASSWORD"),
         ({"stoppedReplicas": 1}, "only for five"),
+        ({"readReplicas": {"replicas": 4}}, "set readReplicas.enabled"),
+        ({"readReplicas": ON | {"replicas": 0}}, "replicas"),
+        ({"readReplicas": ON | {"maxReplicas": 1}}, "must not be less"),
+        (
+            {"readReplicas": ON | {"resources": {"limits": {"memory": "0.5G"}}}},
+            "raise the memory limit",
+        ),
+        ({"readReplicas": ON | {"existingSecret": f"{NAME}-raft"}}, "could vote"),
+        (OWN_SECRETS | {"readReplicas": ON | {"existingSecret": "r1"}}, "could vote"),
+        (OWN_SECRETS | {"readReplicas": ON}, "set readReplicas.existingSecret"),
         ({"image": {"repository": "a/b:1"}}, "image.tag"),
         (yaml.safe_load(ENTRIES), "tokens.entries has no effect"),
         ({"ingress": ON | {"host": "a.example"}}, "could register services"),

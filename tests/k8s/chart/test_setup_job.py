@@ -9,11 +9,15 @@ import pytest
 from click.testing import CliRunner
 
 from bench.launchers.api_server import api_server
+from cluster.transport.keys import read_keys_text
+from registry.commands.operate.chart import command, read_replicas
+from registry.commands.operate.chart.survey import ReadyPod, Survey
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, Right
+from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
-from registry.support.kubernetes.secrets import ApiFailed, Secrets
+from registry.support.kubernetes.secrets import Secrets
 from tests.clients.running import installed
 from tests.k8s.chart.rendering import CHART, helm, parsed, rendered
 from tests.support.api.tokens import grant_in
@@ -22,6 +26,7 @@ pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("set-up job")]
 
 SECURE = {"secure": True, "backup": {"enabled": True}}
 CERTIFICATES = {"raft": {"certificates": True}}
+READING = {"readReplicas": {"enabled": True}}
 _numbers = itertools.count()
 
 
@@ -35,13 +40,18 @@ class Namespace:
         self._secrets = f"/api/v1/namespaces/{self.name}/secrets"
 
     def set_up(self, values):
-        manifests = rendered(values, "blue", self.name)
+        return self.run(rendered(values, "blue", self.name), "blue-setup")
+
+    def run(self, manifests, job, variables=()):
+        """Run a job with its own account, and with these of its variables."""
+        self.pod = self._api.pod(f"{self.name}/{job}")
         for _, one in manifests.of("Role", "RoleBinding"):
             kinds = f"namespaces/{self.name}/{one['kind'].lower()}s"
-            path = f"/apis/{one['apiVersion']}/{kinds}/blue-setup"
+            path = f"/apis/{one['apiVersion']}/{kinds}/{one['metadata']['name']}"
             self._http.put(path, json=one).raise_for_status()
-        pod = manifests.find("Job", "blue-setup")["spec"]["template"]["spec"]
-        return CliRunner().invoke(root, pod["containers"][0]["args"])
+        (given,) = manifests.find("Job", job)["spec"]["template"]["spec"]["containers"]
+        env = {v["name"]: v["value"] for v in given["env"] if v["name"] in variables}
+        return CliRunner().invoke(root, given["args"], env=env)
 
     def rendered(self, values, *options):
         """Render the chart while its templates can look up objects."""
@@ -51,9 +61,9 @@ class Namespace:
         words = ("template", "blue", CHART, "--dry-run=server", *access, *options)
         return parsed(helm(*words, values=values))
 
-    def add(self, kind, values):
-        """Create the object of this kind that has the release's name."""
-        one = rendered(values, "blue", self.name).find(kind, "blue")
+    def add(self, kind, values, name="blue"):
+        """Create an object of the release."""
+        one = rendered(values, "blue", self.name).find(kind, name)
         group = "api/v1" if one["apiVersion"] == "v1" else f"apis/{one['apiVersion']}"
         path = f"/{group}/namespaces/{self.name}/{kind.lower()}s"
         self._http.post(path, json=one).raise_for_status()
@@ -133,6 +143,59 @@ def test_new_replicas_get_no_certificates_that_the_others_would_refuse(space):
     refused = space.set_up(CERTIFICATES | {"replicas": 5})
     assert "blue-raft-authority is missing" in refused.output
     assert list(space.secrets()) == ["blue-raft-0", "blue-raft-1", "blue-raft-2"]
+
+
+def test_read_key_follows_from_the_raft_key_and_an_outdated_one_is_refused(space):
+    assert space.set_up(READING).exit_code == 0
+    keys = {name: files["raft.key"] for name, files in space.secrets().items()}
+    assert keys["blue-read-key"] == read_keys_text(keys["blue-raft"])
+    assert space.set_up(READING).output == ""
+
+    space.delete("blue-raft")
+    assert "blue-read-key does not belong" in space.set_up(READING).output
+    lacking = space.set_up(READING | {"raft": {"existingSecret": "ours"}})
+    assert "the secret ours holds no key" in lacking.output
+
+
+def test_members_serve_clients_until_the_read_replicas_are_ready(
+    api, space, monkeypatch
+):
+    members = ["blue-0", "blue-1", "blue-2"]
+    for name in members:
+        api.token(f"{space.name}/{name}")  # This creates a pod.
+    monkeypatch.setattr(read_replicas, "READY_WITHIN_S", 0.0)
+
+    def run(job, values=READING, *, restarts=False):
+        ready = [ReadyPod(n, True, has_revision=not restarts) for n in range(3)]
+        monkeypatch.setattr(command, "check_pods", lambda _: Survey(3, ready))
+        return space.run(space.rendered(values, "--is-upgrade"), job, ["CHART_CHANGE"])
+
+    def serving():
+        query = {"labelSelector": f"{read_replicas.SERVES}=true"}
+        found = api.http.get(f"/api/v1/namespaces/{space.name}/pods", params=query)
+        return [one["metadata"]["name"] for one in found.json()["items"]]
+
+    def make_ready(count):
+        path = f"/apis/apps/v1/namespaces/{space.name}/deployments/blue-read/status"
+        fields = ("replicas", "readyReplicas", "availableReplicas")
+        api.patch(path, status=dict.fromkeys(fields, count))
+
+    assert "First upgrade without" in run("blue-setup", restarts=True).output
+    assert (serving(), space.secrets()) == ([], {})
+    assert run("blue-setup").exit_code == 0
+    space.add("Deployment", READING, "blue-read")
+    make_ready(1)
+    assert "only 1 of 2 read replicas" in run("blue-hand-over").output
+    assert serving() == members
+
+    make_ready(2)
+    assert run("blue-hand-over").exit_code == 0
+    assert run("blue-setup", restarts=True).exit_code == 0
+    assert serving() == []
+
+    # For the rollback of an upgrade that removes the read replicas.
+    assert run("blue-setup", {}).exit_code == 0
+    assert serving() == members
 
 
 def test_secret_that_another_job_has_just_created_stays(space):

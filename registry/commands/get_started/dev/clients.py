@@ -41,7 +41,8 @@ class ClientSetup:
     def of(
         cls, members: Sequence[DevReplica], credentials: Credentials | None
     ) -> "ClientSetup":
-        settings = {URL_SETTING: ",".join(member.url for member in members)}
+        serving = [member for member in members if member.is_reader] or members
+        settings = {URL_SETTING: ",".join(member.url for member in serving)}
         if credentials is not None:
             settings[CA_SETTING] = str(credentials.ca_file)
             settings[FILE_SETTING] = str(credentials.token_file)

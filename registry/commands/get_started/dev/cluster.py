@@ -1,4 +1,4 @@
-"""A local cluster: three `registry serve` on loopback, and the folder of their data.
+"""A local cluster: several `registry serve` on loopback, and the folder of their data.
 
 The children get sessions of their own, so ctrl-C reaches only the parent, which stops
 them in order. They also read a pipe that only the parent can write to: if the
@@ -23,11 +23,14 @@ from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.credentials import Credentials
 from registry.commands.module_command import is_here, is_run_from_here, module_command
 from registry.config.names import ENV_PREFIX
+from registry.config.rules import READER_ID
 from registry.config.table import BY_ENV, BY_NAME
 from registry.wire.cluster import Cluster
 
 HOST = "127.0.0.1"
 NODE_IDS = ("a", "b", "c")
+READER_IDS = ("r1", "r2", "r3", "r4", "r5", "r6", "r7")
+READ_REPLICA = "read replica"
 PORT_STEP = 10
 STOP_S = 10.0
 POLL_TIMEOUT_S = 0.4
@@ -154,9 +157,19 @@ class DevReplica:
     is_secure: bool = False
 
     @property
-    def raft_port(self) -> int:
-        """The port that its peers connect to."""
-        return self.http_port + 1
+    def is_reader(self) -> bool:
+        """True if it is a read replica."""
+        return self.node_id in READER_IDS
+
+    @property
+    def certified_as(self) -> str:
+        """The name of its certificate. All read replicas share one."""
+        return READER_ID if self.is_reader else self.node_id
+
+    @property
+    def raft_port(self) -> int | None:
+        """The port that its peers connect to. A read replica has none."""
+        return None if self.is_reader else self.http_port + 1
 
     @property
     def ports(self) -> dict[str, int]:
@@ -193,7 +206,8 @@ class MemberState:
             return f"exited ({_exit_text(self.exit_code)})"
         if self.status is None:
             return "starting"
-        return self.status.role if self.status.caught_up else "joining"
+        role = READ_REPLICA if self.member.is_reader else self.status.role
+        return role if self.status.caught_up else "joining"
 
 
 def _exit_text(code: int) -> str:
@@ -206,10 +220,12 @@ def _exit_text(code: int) -> str:
 
 
 def plan(
-    base_port: int, *, xds: bool = False, dns: bool = False, secure: bool = False
-) -> tuple[DevReplica, ...]:
-    """Lay out the members: HTTP at base, +10, +20; above each Raft, xDS and DNS."""
-    ports = {name: base_port + PORT_STEP * i for i, name in enumerate(NODE_IDS)}
+    base_port: int, readers: int = 0,
+    *, xds: bool = False, dns: bool = False, secure: bool = False,
+) -> tuple[DevReplica, ...]:  # fmt: skip
+    """Lay out the replicas: HTTP at base, +10, +20 …; above each Raft, xDS and DNS."""
+    names = NODE_IDS + READER_IDS[:readers]
+    ports = {name: base_port + PORT_STEP * i for i, name in enumerate(names)}
     return tuple(
         DevReplica(
             name, port, port + 2 if xds else None, port + 3 if dns else None, secure
@@ -279,27 +295,31 @@ def child_environment(
     inherited = {BY_NAME[name].env for name in INHERITED_SETTINGS}
     child = without_settings(environ)
     child |= {name: environ[name] for name in inherited & environ.keys()}
+    peers = {m.node_id: f"{HOST}:{m.raft_port}" for m in members if not m.is_reader}
     settings = {
         "bind_address": f"{HOST}:{member.http_port}",
         "log_format": "json",
         "connection_drain_seconds": "0",  # ctrl-C ends it at once.
         "cluster.node_id": member.node_id,
-        "cluster.peers": ",".join(f"{m.node_id}={HOST}:{m.raft_port}" for m in members),
+        "cluster.peers": ",".join(map("=".join, peers.items())),
         "cluster.data_dir": str(directory.data(member.node_id)),
-        "cluster.raft_bind": f"{HOST}:{member.raft_port}",
         "cluster.advertise": member.url,
     }
+    if member.is_reader:
+        settings["cluster.read_replica"] = "true"
+    else:
+        settings["cluster.raft_bind"] = peers[member.node_id]
     if member.xds_port is not None:
         settings["xds.bind_address"] = f"{HOST}:{member.xds_port}"
     if member.dns_port is not None:
         settings["dns.bind_address"] = f"{HOST}:{member.dns_port}"
     if member.is_secure:
-        settings |= directory.credentials.replica_settings(member.node_id)
+        settings |= directory.credentials.replica_settings(member.certified_as)
     return child | {BY_NAME[name].env: value for name, value in settings.items()}
 
 
 class DevCluster:
-    """Three child processes. As a context manager it leaves none behind."""
+    """The replicas' processes. As a context manager it leaves none behind."""
 
     def __init__(
         self,

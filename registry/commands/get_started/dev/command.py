@@ -18,9 +18,9 @@ from registry.commands.get_started.dev.cluster import (
     DEMO_MARKER,
     HOST,
     MARKER,
-    NODE_IDS,
     POLL_TIMEOUT_S,
     PORT_STEP,
+    READER_IDS,
     DevCluster,
     DevDirectory,
     DevReplica,
@@ -78,8 +78,15 @@ OPEN_AGAIN = (
 )
 @click.option("--xds", is_flag=True, help="Serve xDS over gRPC at each HTTP port +2.")
 @click.option("--dns", is_flag=True, help="Serve DNS at each HTTP port +3.")
+@click.option(
+    "--read-replicas",
+    "readers",
+    type=Count(0, len(READER_IDS)),
+    default=0,
+    help="Also run this many read replicas, with HTTP on 8130, 8140 and so on.",
+)
 def dev(
-    base_port: int, data_dir: Path | None,
+    base_port: int, data_dir: Path | None, readers: int,
     *, demo: bool, secure: bool, fresh: bool, xds: bool, dns: bool,
 ) -> None:  # fmt: skip
     """Run three durable replicas on this machine until ctrl-C.
@@ -96,11 +103,12 @@ def dev(
     if xds and not all(map(find_spec, ("grpc", "envoy"))):
         advice = install_advice("server,grpc")
         raise CommandFailed(f"--xds needs the package extra grpc. To add it, {advice}")
-    members = plan(base_port, xds=xds, dns=dns, secure=secure)
+    members = plan(base_port, readers, xds=xds, dns=dns, secure=secure)
     if taken := taken_ports(members):
-        option = f"--base-port {_free_base_port(base_port, xds, dns)}"
+        option = f"--base-port {_free_base_port(base_port, readers, xds, dns)}"
         option += " --xds" * xds + " --dns" * dns
         option += " --demo" * demo + " --secure" * secure
+        option += f" --read-replicas {readers}" * bool(readers)
         advice = f'choose others: make run ARGS="{option}" (registry dev {option})'
         lines = [f"the ports are not free; {advice}", *taken]
         raise CommandFailed("\n  ".join(lines))
@@ -110,27 +118,30 @@ def dev(
     if dns:
         places = (f"{HOST}:{member.dns_port}" for member in members)
         say(f"DNS: {', '.join(places)}")
-    with closing(_directory(data_dir, demo=demo)) as directory:
+    with closing(_directory(data_dir, members, demo=demo)) as directory:
         directory.open(fresh=fresh or demo)
         all_ended = _run_in(directory, members, demo=demo, secure=secure)
     if all_ended:
         raise CommandFailed("all replicas have ended")
 
 
-def _free_base_port(base_port: int, xds: bool, dns: bool) -> int:
+def _free_base_port(base_port: int, readers: int, xds: bool, dns: bool) -> int:
     """Return the next base port that is free."""
     bases = range(base_port + BASE_PORT_STEP, LAST_BASE_PORT, BASE_PORT_STEP)
     tried = bases[:MAX_BASE_PORTS_TRIED]
-    free = (base for base in tried if not taken_ports(plan(base, xds=xds, dns=dns)))
+    free = (at for at in tried if not taken_ports(plan(at, readers, xds=xds, dns=dns)))
     return next(free, DEFAULT_BASE_PORT)
 
 
-def _directory(given: Path | None, *, demo: bool) -> DevDirectory:
+def _directory(
+    given: Path | None, members: tuple[DevReplica, ...], *, demo: bool
+) -> DevDirectory:
     try:
         path = given or state_directory(os.environ) / ("demo" if demo else "dev")
     except ValueError as error:
         raise CommandFailed(str(error)) from None
-    return DevDirectory(path.absolute(), NODE_IDS, DEMO_MARKER if demo else MARKER)
+    node_ids = tuple(member.node_id for member in members)
+    return DevDirectory(path.absolute(), node_ids, DEMO_MARKER if demo else MARKER)
 
 
 def _run_in(
@@ -142,7 +153,7 @@ def _run_in(
 ) -> bool:
     credentials = directory.credentials
     if secure:
-        credentials.prepare(NODE_IDS)
+        credentials.prepare([member.certified_as for member in members])
     elif credentials.path.exists() and not demo:
         say(OPEN_AGAIN, err=True)
     cluster = DevCluster(members, directory)

@@ -12,7 +12,12 @@ from rich.table import Table
 from rich.text import Text
 
 from registry.commands.get_started.dev.clients import LOGIN, ClientSetup, shell_lines
-from registry.commands.get_started.dev.cluster import HOST, DevReplica, MemberState
+from registry.commands.get_started.dev.cluster import (
+    HOST,
+    READ_REPLICA,
+    DevReplica,
+    MemberState,
+)
 from registry.commands.look.states import NO_HEADLINE, Headline
 from registry.commands.printing.live_view import fitted_table
 from registry.commands.printing.output import plain
@@ -57,9 +62,7 @@ class DevView:
             above.append(Text(*self.services, no_wrap=True, overflow="ellipsis"))
         if ended(self.now):
             above.append(Text(RESTART, style="yellow", overflow="fold"))
-        # A copied command must go to a replica that can answer.
-        running_first = sorted(self.now, key=lambda state: state.exit_code is not None)
-        members = [state.member for state in running_first]
+        members = self._for_clients()
         commands = [
             part
             for line in self._commands(members)
@@ -80,16 +83,23 @@ class DevView:
         """Return what has changed."""
         lines = [] if self.before else [f"data and logs: {self.data_dir}"]
         lines += changed_members(self.now, self.before, self.log_tail)
-        down = len(ended(self.now))
-        if down > max(len(self.now) // 2, len(ended(self.before))):
+        down = len(ended(voters(self.now)))
+        if down > max(len(voters(self.now)) // 2, len(ended(voters(self.before)))):
             lines += [headline(self.now).plain, RESTART]
         if is_ready(self.now) and not is_ready(self.before):
             lines.append(f"ready, {leader_of(self.now)} leads; try:")
-            members = [state.member for state in self.now]
+            members = self._for_clients()
             lines += [f"  {line}" for line in self._commands(members)]
             lines.append(f"or open {members[0].url} in a browser")
             lines += self._login_lines()
         return lines
+
+    def _for_clients(self) -> list[DevReplica]:
+        """Order the replicas for the commands to copy: running, and read replicas."""
+        ordered = sorted(
+            self.now, key=lambda s: (s.exit_code is not None, not s.member.is_reader)
+        )
+        return [state.member for state in ordered]
 
     def _commands(self, members: Sequence[DevReplica]) -> list[str]:
         if self.secure is None:
@@ -149,13 +159,13 @@ def leader_of(states: Sequence[MemberState]) -> str | None:
 def is_ready(states: Sequence[MemberState]) -> bool:
     """Tell if there is a leader, and all replicas have caught up."""
     return leader_of(states) is not None and all(
-        s.phase in ("leader", "follower") for s in states
+        s.phase in ("leader", "follower", READ_REPLICA) for s in states
     )
 
 
 def headline(states: Sequence[MemberState]) -> Text:
     """Summarize the state of the cluster in one line."""
-    down, total = len(ended(states)), len(states)
+    down, total = len(ended(voters(states))), len(voters(states))
     if down * 2 > total:
         text = f"{down} of {total} are down: no writes until one is back"
         return Text(text, style="red")
@@ -201,7 +211,7 @@ def _member_table(states: Sequence[MemberState], width: int) -> Table:
             state.status and state.status.term,
             state.status and state.status.index,
             state.member.url,
-            f"127.0.0.1:{state.member.raft_port}",
+            state.member.raft_port and f"{HOST}:{state.member.raft_port}",
             state.pid,
         )
         for state in states
@@ -209,6 +219,10 @@ def _member_table(states: Sequence[MemberState], width: int) -> Table:
     table = fitted_table(COLUMNS, rows, width, optional=OPTIONAL_COLUMNS)
     table.columns[0].style = "bold"
     return table
+
+
+def voters(states: Sequence[MemberState]) -> list[MemberState]:
+    return [state for state in states if not state.member.is_reader]
 
 
 def ended(states: Sequence[MemberState]) -> list[MemberState]:

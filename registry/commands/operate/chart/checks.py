@@ -32,7 +32,7 @@ def check_settings(change: Change) -> None:
         mistakes = [one for one in error.mistakes if not one.startswith(unsure)]
         if mistakes and not change.is_forced:
             first = "no replica could start with these settings, so nothing was changed"
-            lines = (first, *mistakes, _override(change))
+            lines = (first, *mistakes, override(change))
             raise WrongSetting("\n  ".join(lines)) from None
 
 
@@ -66,10 +66,10 @@ def harm_of(change: Change, pods: Survey) -> str:
             " nothing was changed. Pass the release's values, or set"
             f" replicas={change.pods} if you mean to remove the others"
         )
-    # If a pod has this revision, the change is a rollback, or the rollout has begun.
-    replaces = not any(pod.has_revision for pod in pods.ready)
     stopped = [
-        pod.number for pod in pods.ready if replaces or pod.number >= change.pods
+        pod.number
+        for pod in pods.ready
+        if pods.is_replaced or pod.number >= change.pods
     ]
     # Without any leader no write is left to lose, and the upgrade may be the remedy.
     working = [pod for pod in pods.ready if pod.hears_leader] or pods.ready
@@ -81,9 +81,10 @@ def harm_of(change: Change, pods: Survey) -> str:
         f"this upgrade would stop {change.name}-{last} while {in_words(down)}"
         f" {'is' if len(down) == 1 else 'are'} down, so nothing was changed. First"
         " bring back all replicas: `registry doctor` says how. `helm rollback` is never"
-        f" refused.\n  {_override(change)}, although writes may fail meanwhile"
+        f" refused.\n  {override(change)}, although writes may fail meanwhile"
     )
 
 
-def _override(change: Change) -> str:
+def override(change: Change) -> str:
+    """Return how to force a change that was refused."""
     return f"To go on anyway, set upgradeAnyway={change.revision}"

@@ -10,15 +10,23 @@ import msgspec
 
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.operate.chart.checks import check_pods, check_settings
+from registry.commands.operate.chart.read_replicas import (
+    check_read_replicas,
+    hand_over,
+    let_members_serve,
+)
 from registry.commands.operate.chart.secrets import (
+    KEY_FILE,
     ensure,
     ensure_certificates,
+    ensure_read_key,
     new_token,
 )
 from registry.commands.operate.keygen import new_key
 from registry.http.access import token_file
+from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
-from registry.support.kubernetes.secrets import ApiFailed, Secrets
+from registry.support.kubernetes.secrets import Secrets
 from registry.wire.chart import VARIABLE, Change
 
 # Not app.kubernetes.io/instance: Argo CD would take such a secret for its own, and
@@ -29,6 +37,12 @@ LABEL = "service-registry/secret-of"
 @click.command("chart-setup")
 @click.argument("name")
 @click.option("--raft-key", metavar="SECRET", help="Create the Raft key.")
+@click.option(
+    "--read-key",
+    type=(str, str),
+    metavar="SECRET RAFT_SECRET",
+    help="Create the read replicas' key, from the Raft key.",
+)
 @click.option(
     "--admin-token", metavar="SECRET", help="Create a token with all permissions."
 )
@@ -46,12 +60,19 @@ LABEL = "service-registry/secret-of"
     type=click.Path(path_type=Path),
     help="First check this file of tokens.",
 )
-# An older image refuses this option, and so stops an upgrade that it cannot make safe.
+@click.option(
+    "--hand-over",
+    "hands_over",
+    is_flag=True,
+    help="Instead, finish an upgrade: leave the clients to the read replicas.",
+)
+# An older image refuses these, and so stops an upgrade that it cannot make safe.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
+@click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(
     name: str, *, raft_key: str | None, admin_token: str | None,
     backup_token: str | None, certificates: Sequence[tuple[str, str, str]],
-    check_tokens: Path | None,
+    check_tokens: Path | None, read_key: tuple[str, str] | None, hands_over: bool,
 ) -> None:  # fmt: skip
     """Prepare an install or upgrade of the Helm release NAME.
 
@@ -73,16 +94,24 @@ def chart_setup(
         raise WrongSetting(
             "this command runs in a pod; see docs/operations/kubernetes.md"
         )
-    if change := _change():
-        check_settings(change)
-        found = check_pods(change)
+    change = _change()
     secrets = Secrets(pod, {LABEL: name})
     by_authority: dict[str, dict[str, list[str]]] = {}
     for secret, authority, hosts in certificates:
         by_authority.setdefault(authority, {})[secret] = hosts.split(",")
     try:
+        if change and hands_over:
+            hand_over(change, pod)
+            return
+        if change:
+            check_settings(change)
+            found = check_pods(change)
+            if change.read_replicas:
+                check_read_replicas(change, found, pod)
         if raft_key:
-            ensure(secrets, raft_key, lambda: {"raft.key": new_key().encode()})
+            ensure(secrets, raft_key, lambda: {KEY_FILE: new_key().encode()})
+        if read_key:
+            ensure_read_key(secrets, *read_key)
         if admin_token:
             ensure(secrets, admin_token, partial(new_token, admin_token, is_admin=True))
         if backup_token:
@@ -96,6 +125,8 @@ def chart_setup(
             from registry.commands.operate.chart.members import set_members
 
             set_members(change, found, pod)
+        if change and change.read_replicas is not None:
+            let_members_serve(change, pod)
     except ApiFailed as error:
         raise CommandFailed(str(error)) from None
 

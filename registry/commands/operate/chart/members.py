@@ -17,9 +17,9 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
 from registry.commands.operate.chart.survey import Survey
 from registry.commands.printing.output import say
+from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
 from registry.support.kubernetes.pods import Pods
-from registry.support.kubernetes.secrets import ApiFailed
 from registry.wire.chart import Change
 from registry.wire.cluster import Cluster
 

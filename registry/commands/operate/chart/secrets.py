@@ -9,6 +9,8 @@ from registry.commands.printing.output import say
 from registry.http.access import token_file
 from registry.support.kubernetes.secrets import Secrets
 
+KEY_FILE = "raft.key"
+
 
 def ensure(
     secrets: Secrets, name: str, make: Callable[[], Mapping[str, bytes]]
@@ -27,6 +29,25 @@ def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
     # With an entry for backups, `discover = ["*"]` does not permit snapshots.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
+
+
+def ensure_read_key(secrets: Secrets, name: str, source: str) -> None:
+    """Derive the read replicas' key from the Raft key in the secret ``source``."""
+    # Imported here, as `registry --help` loads every command.
+    from cluster.errors import ConfigError
+    from cluster.transport.keys import read_keys_text
+
+    raft_keys = (secrets.read(source) or {}).get(KEY_FILE, b"").decode(errors="replace")
+    try:
+        accepted = read_keys_text(raft_keys, f"the secret {source}").encode()
+    except ConfigError as error:
+        raise CommandFailed(f"no key for read replicas can be made: {error}") from None
+    held = ensure(secrets, name, lambda: {KEY_FILE: accepted}).get(KEY_FILE, b"")
+    if not {*held.split()} & {*accepted.split()}:
+        raise CommandFailed(
+            f"the secret {name} does not belong to the Raft key in {source}. Delete it"
+            " and run Helm again, to get a new key for the read replicas"
+        )
 
 
 def ensure_certificates(

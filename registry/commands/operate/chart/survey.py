@@ -39,6 +39,14 @@ class Survey(NamedTuple):
     total: int | None
     ready: list[ReadyPod]
 
+    @property
+    def is_replaced(self) -> bool:
+        """True if the change replaces the ready pods.
+
+        If a pod has its revision, the change is a rollback, or the rollout has begun.
+        """
+        return bool(self.ready) and not any(pod.has_revision for pod in self.ready)
+
 
 def survey(change: Change) -> Survey:
     """Ask all pods of the headless Service at once."""

@@ -33,7 +33,7 @@ from registry.commands.get_started.dev.demo.layout import (
 )
 from registry.commands.get_started.dev.demo.processes import Processes
 from registry.commands.get_started.dev.demo.survey import Survey, survey
-from registry.commands.get_started.dev.view import ended, is_ready, leader_of
+from registry.commands.get_started.dev.view import ended, is_ready, leader_of, voters
 from registry.wire.states import HealthState
 
 OPEN_WITHIN_S = 90.0
@@ -146,7 +146,8 @@ class Demo:
             return
         self._cluster.kill(former)
         killed = f"Killed the registry's leader, replica {former}."
-        if 2 * (len(ended(self.replicas)) + 1) > len(self.replicas):
+        voting = voters(self.replicas)
+        if 2 * (len(ended(voting)) + 1) > len(voting):
             yield Message(
                 f"{killed} One replica alone takes no writes.",
                 f"Calls go on, but {ELECTING} loses its leader. See: registry doctor",

@@ -25,8 +25,9 @@ from registry.health.probes import prober
 from registry.http.access.accounts import Issuer
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.node.issuer_fetch import fetch
+from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
-from registry.support.kubernetes.secrets import ApiFailed, Secrets
+from registry.support.kubernetes.secrets import Secrets
 from registry.support.outbound import client_tls
 from registry.sync.docker.engine import Address
 from registry.sync.kubernetes.api import Api, ApiError

@@ -344,3 +344,14 @@ def test_lost_majority_is_reported_once_in_a_pipe() -> None:
     assert told not in changes(alive, one, no_log)
     assert changes(one, two, no_log)[-2:] == [told, RESTART]
     assert changes(two, two, no_log) == []
+
+
+def test_read_replicas_count_for_no_majority() -> None:
+    replicas = plan(8100, 4)
+    members = states("leader", "follower", "follower")
+    dead_readers = [state(one, exit_code=1) for one in replicas[3:]]
+    dead_members = [state(one, exit_code=1) for one in MEMBERS[:2]]
+    alive = [state(one, "follower") for one in replicas[2:]]
+
+    assert headline([*members, *dead_readers]).plain.startswith("a leads")
+    assert headline([*dead_members, *alive]).plain.startswith("2 of 3 are down")

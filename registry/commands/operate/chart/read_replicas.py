@@ -1,0 +1,77 @@
+"""Moves the clients from the members to the read replicas, without a gap.
+
+With read replicas, the clients' Services select the pods that have the label SERVES.
+Helm changes the Services before any read replica is ready. So the job before the
+upgrade gives that label to the members' running pods, and the job after it takes the
+label away once the read replicas are ready. If they never are, the members go on
+serving.
+
+The StatefulSet's template never has the label, so no member restarts for this.
+"""
+
+import time
+
+from registry.commands.failures import CommandFailed
+from registry.commands.operate.chart.checks import PAUSE_S, override
+from registry.commands.operate.chart.survey import Survey
+from registry.commands.printing.output import say
+from registry.support.kubernetes.api import Api
+from registry.support.kubernetes.pod import Pod
+from registry.wire.chart import Change, Workload
+
+SERVES = "service-registry/serves-clients"
+# Shorter than Helm's five minutes, so that Helm shows our reason.
+READY_WITHIN_S = 240.0
+
+
+def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
+    """Refuse to add the first read replicas while the members' pods are replaced.
+
+    A new pod lacks the label. If the read replicas did not start, no pod would serve.
+    """
+    if found.is_replaced and not change.is_forced and _available(change, own) is None:
+        raise CommandFailed(
+            "this upgrade would add read replicas while it restarts the other replicas,"
+            " so nothing was changed. First upgrade without `readReplicas`, and then"
+            f" with it.\n  {override(change)}, although requests may fail meanwhile"
+        )
+
+
+def let_members_serve(change: Change, own: Pod) -> None:
+    """Label the members, unless read replicas serve now and after the change.
+
+    When the read replicas go, the label is for a `helm rollback`, which runs no job.
+    """
+    if not (change.read_replicas and _available(change, own)):
+        _label(change, own, "true")
+
+
+def hand_over(change: Change, own: Pod) -> None:
+    """Take the members out of the Services, once the read replicas can do the work."""
+    pods = (Api(own).ask("GET", f"pods/{name}", Workload) for name in change.pod_names)
+    if not any(pod and SERVES in pod.metadata.labels for pod in pods):
+        return
+    ends_s = time.monotonic() + READY_WITHIN_S
+    while (ready := _available(change, own) or 0) < (change.read_replicas or 0):
+        if time.monotonic() >= ends_s:
+            raise CommandFailed(
+                f"only {ready} of {change.read_replicas} read replicas are ready, so"
+                " the other replicas go on serving clients. Look at the pods of the"
+                f" Deployment {change.name}-read, and upgrade again"
+            )
+        time.sleep(PAUSE_S)
+    _label(change, own, None)
+    say("new connections now reach only the read replicas")
+
+
+def _available(change: Change, own: Pod) -> int | None:
+    """Return how many read replicas are ready; None if there is no Deployment."""
+    path = f"deployments/{change.name}-read"
+    found = Api(own, "apis/apps/v1").ask("GET", path, Workload)
+    return None if found is None else found.status.available_replicas
+
+
+def _label(change: Change, own: Pod, value: str | None) -> None:
+    patch = {"metadata": {"labels": {SERVES: value}}}
+    for name in change.pod_names:
+        Api(own).ask("PATCH", f"pods/{name}", Workload, patch)

@@ -1,0 +1,80 @@
+"""Asks the API server about objects in a pod's namespace."""
+
+import http.client
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from registry.support.kubernetes.pod import Pod
+
+ANSWER_S = 10.0
+# A new pod's network, and a new role, may take a moment to work.
+RETRY_FOR_S = 30.0
+PAUSE_S = 1.0
+# A secret holds at most 1 MiB.
+MAX_ANSWER_BYTES = 4 * 1024 * 1024
+
+T = TypeVar("T")
+
+
+class ApiFailed(Exception):
+    """The API server has refused, or did not answer."""
+
+
+class _Refusal(msgspec.Struct):
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Api:
+    """One group of the API, with the permissions of a pod."""
+
+    pod: Pod
+    group: str = "api/v1"
+    retry_for_s: float = RETRY_FOR_S
+
+    def ask(
+        self, method: str, path: str, kind: type[T], body: object = None
+    ) -> T | None:
+        """Return the object; None if it is missing, or if a POST finds that it exists.
+
+        ``path`` begins after the namespace. Raises ApiFailed.
+        """
+        none_if = HTTPStatus.CONFLICT if method == "POST" else HTTPStatus.NOT_FOUND
+        ends_s = time.monotonic() + self.retry_for_s
+        while True:
+            try:
+                status, text = self._exchange(method, path, body)
+                if status == none_if:
+                    return None
+                if status in (HTTPStatus.OK, HTTPStatus.CREATED):
+                    return msgspec.json.decode(text, type=kind)
+                refusal = msgspec.json.decode(text, type=_Refusal)
+                reason = f"answered {status}: {refusal.message}"
+            except (OSError, http.client.HTTPException, msgspec.DecodeError) as error:
+                reason = f"could not be asked: {error}"
+            if time.monotonic() >= ends_s:
+                raise ApiFailed(f"the API server at {self.pod.api_url} {reason}")
+            time.sleep(PAUSE_S)
+
+    def _exchange(self, method: str, path: str, body: object) -> tuple[int, bytes]:
+        pod = self.pod
+        form = "merge-patch+json" if method == "PATCH" else "json"
+        headers = {
+            "Authorization": f"Bearer {pod.token()}",
+            "Content-Type": f"application/{form}",
+        }
+        content = None if body is None else msgspec.json.encode(body)
+        connection = http.client.HTTPSConnection(
+            urlsplit(pod.api_url).netloc, timeout=ANSWER_S, context=pod.tls_context()
+        )
+        with closing(connection):
+            place = f"/{self.group}/namespaces/{pod.namespace()}/{path}"
+            connection.request(method, place, content, headers)
+            with connection.getresponse() as response:
+                return response.status, response.read(MAX_ANSWER_BYTES)
