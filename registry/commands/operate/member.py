@@ -65,6 +65,9 @@ def list_members(url: str, output: str) -> None:
         return
     cluster = answer.read(Cluster)
     known, rows = cluster.members, []
+    if cluster.is_read_replica and not known:
+        text = f"this read replica knows no members: it waits for {cluster.waiting_for}"
+        raise Unavailable(text, code="not_caught_up")
     for one in known:
         connected = connection_to(one)
         lag = one.lag if connected is True else None  # Otherwise it is out of date.

@@ -8,6 +8,7 @@ import pytest
 
 from bench.fakes.consensus import LEADING
 from cluster.status import Trouble
+from registry.client.asking.reasons import UNKNOWN_HOST
 from registry.commands.asking.all_replicas import ClusterState, Replica
 from registry.commands.diagnose.doctor.command import NOTES, findings_of
 from registry.diagnosis.vitals import Vitals
@@ -98,6 +99,14 @@ def test_the_doctor_fails_only_if_no_read_replica_is_fed() -> None:
 
     assert problems(doctor(unfed)) == []
     assert problems(doctor(unfed, replace(VIEW, readers=()))) == ["no_feeder"]
+
+
+def test_members_that_only_a_read_replica_reaches_are_not_called_down() -> None:
+    members = tuple(Replica(one, f"http://{one}", None, UNKNOWN_HOST) for one in "abc")
+    state = ClusterState(members, readers=(answer("r", FED),))
+
+    assert state.leader == "a"
+    assert problems(findings_of(state)) == ["not_asked"] * 3
 
 
 def test_a_read_replica_names_a_member_that_its_feeder_misses() -> None:
