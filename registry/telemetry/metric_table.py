@@ -301,6 +301,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_read_replicas_fed": (GAUGE, "Read replicas that this member feeds"),
         "registry_read_replica_lag": (GAUGE, "Entries that a connected read replica has"
             " not applied yet", "read_replica"),
+    },
+    "Only on a read replica": {
         "registry_read_replica_has_feeder": (GAUGE, "1 while a member feeds this read"
             " replica"),
         "registry_read_replica_feeder": (GAUGE, "1 for the member that feeds this read"

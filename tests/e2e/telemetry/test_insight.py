@@ -29,6 +29,7 @@ pytestmark = pytest.mark.e2e
 _FAMILY = re.compile(r"^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$", re.MULTILINE)
 SWITCHED_OFF = {
     *GROUPS["Logs in SAP HANA"],
+    *GROUPS["Only on a read replica"],
     *GROUPS["DNS, where it is served"],
     *GROUPS["xDS over gRPC, where it is served"],
 }
