@@ -38,6 +38,7 @@ async def test_an_upgrade_in_progress_names_the_old_replicas() -> None:
         "pending": True,
         "waits_for": ["b"],
         "brings": [BREAKERS],
+        "read_replicas": {},
     }
     assert cluster.json["written_schema"] == 3
 
