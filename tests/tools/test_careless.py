@@ -64,7 +64,7 @@ EXPECTED = {
     "counts-overloads": "FALSE EVICTION",
     "asks-no-other": "no probe that reached it",
     "checks-prove-nothing": "FALSE EVICTION",
-    "trusts-standing-orders": "",
+    "trusts-standing-orders": "FALSE PASS",
     "takes-nothing-over": "shipped, but not safe",
     "takes-time-for-over": "BREAKER",
     "hands-out-late": "LATE TRIAL",

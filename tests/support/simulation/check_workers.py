@@ -23,6 +23,8 @@ class SimWorkers:
         # While false, the leader's messages do not arrive, or the worker's.
         self.hears = self.speaks = True
         self._unsent = Instructions()
+        # The address of each order, and when a probe last passed at each address.
+        self._addresses, self._passed_s = {}, {}
         self.running, self._tasks = 0, {}
         self._send_at_s = self._report_at_s = inf
         self._wake = asyncio.Event()
@@ -30,7 +32,10 @@ class SimWorkers:
     async def probe(self, target):
         self.running += 1
         try:
-            return await self._prober.probe(target)
+            result = await self._prober.probe(target)
+            if result.passed:
+                self._passed_s[target.host, target.port] = self._clock.now_s()
+            return result
         finally:
             self.running -= 1
 
@@ -40,6 +45,7 @@ class SimWorkers:
         task.add_done_callback(self._tasks.pop)
 
     def stand(self, order):
+        self._addresses[order.number] = order.target.host, order.target.port
         self._instructions().orders.append(order)
 
     def recall(self, number, _host, _port):
@@ -98,6 +104,10 @@ class SimWorkers:
             progress = repeater.take_progress()
             self.repeating, self.take_orders = progress.repeating, progress.has_room
             self.passes += len(progress.passes)
+            for number, started_s, _ in progress.passes:
+                assert self._passed_s[self._addresses[number]] >= started_s, (
+                    "FALSE PASS"
+                )
             self.standing.share_room()
             self.standing.take_passes(progress.passes)
             self.standing.take_back(progress.returned)

@@ -9,6 +9,7 @@ from bench.launchers.replica import ReplicaProcess
 from bench.running import LEFT_OUT
 from bench.runs.results import Outcome, cost, load
 from bench.scenarios import ALIASES, SCENARIOS
+from bench.scenarios.health import scale
 from tests.support.pages import TOP
 
 
@@ -53,6 +54,18 @@ def test_both_kinds_of_token_are_compared(tmp_path: Path) -> None:
     assert main(["--quick", "cluster-tokens", "--json", str(path)]) == 0
     (outcome,) = load(path).outcomes
     assert sum(one.name.endswith("cluster / file") for one in outcome.figures) == 2
+
+
+@pytest.mark.before_release
+def test_check_scale_takes_a_size_and_kills_the_leader(tmp_path, monkeypatch):
+    monkeypatch.setattr(scale, "MAX_REAL", 0)
+    path = tmp_path / "run.json"
+
+    arguments = ["check-scale", "--instances", "200", "--json", str(path)]
+    assert main(["--quick", *arguments]) == 0
+    found = {one.name: one.value for one in load(path).outcomes[0].figures}
+    assert found["200 (stand-in): ours: checks"] > 0
+    assert found["200 (stand-in): leader killed: leases lost"] == 0
 
 
 def test_sick_instance_measures_both_callers(tmp_path: Path) -> None:
