@@ -67,7 +67,7 @@ class Workers(Prober, Protocol):
 
     @property
     def take_orders(self) -> bool:
-        """True if there are workers, and all had room at their last reports."""
+        """True if there are workers, and they have room and memory for more."""
 
     @property
     def repeating(self) -> int:

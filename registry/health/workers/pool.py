@@ -36,6 +36,9 @@ REPEAT_BURST = 8
 FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
 WARN_EACH_S = 3_600.0
+# A standing order takes 1 kB in its worker. Orders leave this much memory to the
+# workers themselves and to probes in flight, which matter more.
+SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
 # The leader's own probes cannot be timed, as their steps mix with all other work. So
 # the load is `ProbeTarget.work` times the processor time of one unit. That time is
@@ -90,6 +93,8 @@ class WorkerPool:
 
     @property
     def take_orders(self) -> bool:
+        if self.spare_bytes < SPARE_FOR_ORDERS_BYTES:
+            return False
         return bool(self._ready) and all(worker.has_room for worker in self._ready)
 
     @property

@@ -363,6 +363,16 @@ async def test_retiring_worker_closes_idle_connections_before_it_ends() -> None:
         hanging.cancel()
 
 
+async def test_worker_takes_standing_orders_only_with_memory_to_spare():
+    async with staffed(1) as made:
+        made.pool.room = 10
+        await until(lambda: made.pool.take_orders)
+        made.pool.limit_memory(2 * WORKER_BYTES, 0)
+        await until(lambda: len(made.loads) > 2)
+        assert made.pool.pids()
+        assert not made.pool.take_orders
+
+
 async def test_worker_gives_way_to_its_leader():
     async with staffed(1) as made:
         (pid,) = made.pool.pids()
