@@ -265,7 +265,12 @@ class TcpLinks:
 
     def secured_by(self) -> dict[str, str]:
         """Return, by peer, what authenticates our connection to it."""
-        return {peer: name_of(link.security) for peer, link in self._outgoing.items()}
+        found = {peer: name_of(link.security) for peer, link in self._outgoing.items()}
+        return found | {p: name_of(link.security) for p, link in self._readers.items()}
+
+    def reader_addresses(self) -> dict[str, str]:
+        """Return the ``host:port`` from which each read replica has connected."""
+        return {peer: link.remote for peer, link in self._readers.items()}
 
     def problems(self) -> dict[str, Trouble]:
         """Return why each peer cannot be reached now, or would refuse a new link."""

@@ -217,9 +217,12 @@ class Replication:
 
     def ip_addresses(self) -> dict[str, str]:
         """Return the IP address of each connected peer that is on another machine."""
+        addresses = self.links.peer_addresses()
+        if isinstance(self.links, TcpLinks):
+            addresses |= self.links.reader_addresses()
         hosts = {
             peer: canonical_host(address.rpartition(":")[0])
-            for peer, address in self.links.peer_addresses().items()
+            for peer, address in addresses.items()
         }
         return {peer: host for peer, host in hosts.items() if not is_loopback(host)}
 

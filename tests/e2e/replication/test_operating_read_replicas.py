@@ -65,6 +65,7 @@ def test_commands_see_all_replicas_and_miss_none_that_has_gone(served) -> None:
     assert answer(service, "member", "set", "a", "b", "c")["members"] == ["a", "b", "c"]
     code, text = run([service.url], "status", token="ops")
     assert (code, ", a read replica fed by " in text) == (0, True)
+    assert {one["secured_by"] for one in cluster["a"].told("read_replicas")} == {"key"}
     assert b"\nregistry_read_replicas 2.0" in cluster["a"].get("/metrics").body
     metrics = r1.get("/metrics").body
     assert b"\nregistry_read_replica_has_feeder 1.0" in metrics
