@@ -17,6 +17,7 @@ from bench.launchers.waiting import wait_until
 from cluster.members import READER_ID
 from tests.e2e.loadtest.own_cluster import frozen, run
 from tests.support.processes.releasing import secured_cluster
+from tests.support.registrations import registration
 
 
 @pytest.fixture(scope="module")
@@ -36,8 +37,8 @@ def send(replica, path, body=None, method=None, token="ops"):
     return ask(replica.url, path, method=method, body=body, headers=headers)
 
 
-def register(replica, name, port=80):
-    return send(replica, "/register", {"name": name, "host": "10.0.0.1", "port": port})
+def write_at(replica, name, port=80):
+    return send(replica, "/register", registration(name, port=port))
 
 
 def ports_at(replica, name, query=""):
@@ -54,7 +55,7 @@ def writing(reader, name):
     def write():
         while not is_over.is_set():
             port = len(statuses) + 1
-            statuses[port] = register(reader, name, port).status
+            statuses[port] = write_at(reader, name, port).status
 
     thread = threading.Thread(target=write)
     thread.start()
@@ -71,7 +72,7 @@ def writing(reader, name):
 def test_a_write_is_read_at_once_here_and_consistently_elsewhere(site):
     cluster, first, second = site
     for port in range(1, 11):
-        assert register(first, "own", port).status == 200
+        assert write_at(first, "own", port).status == 200
         assert port in ports_at(first, "own")
         assert port in ports_at(second, "own", "consistent=true")
 
@@ -94,7 +95,7 @@ def test_a_read_replica_speaks_the_other_protocols(site):
 
 def test_the_failure_of_a_pick_may_be_reported_at_any_replica(site):
     cluster, first, second = site
-    register(first, "picked")
+    write_at(first, "picked")
     picks = [send(first, "/route/picked?lease_ms=60000") for _ in range(2)]
 
     assert picks[0]["report_to"] == f"{first.url}/report"
@@ -105,7 +106,7 @@ def test_the_failure_of_a_pick_may_be_reported_at_any_replica(site):
 
 def test_the_audit_covers_all_read_replicas(site):
     cluster, first, second = site
-    register(second, "audited")
+    write_at(second, "audited")
 
     for asked in (first, cluster.leader()):
         audit = send(asked, "/audit?kind=write")
@@ -143,7 +144,7 @@ def test_only_members_give_second_opinions(site):
 
 def test_a_backup_can_be_saved_from_a_read_replica(site, tmp_path):
     _, first, _ = site
-    register(first, "saved")
+    write_at(first, "saved")
 
     code, said = run([first.url], "snapshot", "save", tmp_path / "file", token="ops")
 
@@ -178,9 +179,10 @@ def test_no_acknowledged_write_is_lost_when_the_feeder_and_the_leader_die(site):
     assert len(first.logged("Listening")) == 1
 
 
+@pytest.mark.realtime
 def test_without_members_it_stays_ready_and_tells_its_age(site):
     cluster, first, _ = site
-    register(first, "aged")
+    write_at(first, "aged")
     for member in cluster:
         member.kill()
     killed_s = time.monotonic()
@@ -193,7 +195,7 @@ def test_without_members_it_stays_ready_and_tells_its_age(site):
     assert first.is_ready
     assert send(first, "/ready?leader=1").status == 503
     cluster.start()
-    assert register(first, "aged", 81).status == 200
+    assert write_at(first, "aged", 81).status == 200
 
 
 def test_a_read_replica_refuses_the_raft_key_and_a_member_the_read_key(tmp_path):
@@ -234,12 +236,12 @@ def test_it_logs_in_by_certificate_and_starts_over_in_a_new_cluster(tmp_path):
         reader.command = (COMMAND[0], "-B", *COMMAND[1:])  # Not as a fork.
         reader.start()
         wait_ready(reader)
-        assert register(reader, "former").status == 200
+        assert write_at(reader, "former").status == 200
         for member in cluster:
             member.kill()
             member.settings["SERVICE_REGISTRY_DATA_DIR"] += "-new"
         cluster.start()
-        register(cluster.leader(), "present")
+        write_at(cluster.leader(), "present")
 
         def is_of_new_cluster():
             cluster_id = reader.state().get("cluster_id")

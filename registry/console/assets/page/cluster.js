@@ -17,7 +17,11 @@ export const cluster = {
     for (;;) {
       try {
         const { body } = await ask("cluster");
-        Object.assign(cluster, { state: { findings: [], read_replicas: [], ...body }, heardAt: Date.now(), trouble: "" });
+        Object.assign(cluster, {
+          state: { findings: [], read_replicas: [], ...body },
+          heardAt: Date.now(),
+          trouble: "",
+        });
       } catch (error) {
         cluster.trouble = `This replica does not respond (${error.message}).`;
       }
