@@ -169,7 +169,7 @@ def _choice(given: list[str]) -> running.Choice:
         type=_sizes,
         default=(),
         metavar="N[,N]",
-        help="the numbers of instances for check-scale",
+        help="the numbers of instances for check-scale and sizing",
     )
     add("--consul", metavar="URL", help="the same as --peer consul=URL")
     add("--json", type=Path, metavar="FILE", help="where the results are written")

@@ -45,6 +45,7 @@ SCENARIOS = {
     "platform-consul": Scenario("platform_consul", peers=("consul",)),
     "capacity": Scenario("capacity", takes_url=True),
     "read-replicas": Scenario("read_replicas"),
+    "sizing": Scenario("sizing"),
     "flood": Scenario("flood", takes_url=True),
     "crowd": Scenario("crowd", peers=("consul",)),
     "failover": Scenario("failover", peers=("etcd",)),

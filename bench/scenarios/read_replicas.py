@@ -51,7 +51,7 @@ MAX_LEADER_RATIO, MIN_LOOKUP_RATIO = 1.2, 0.95
 MESSAGES = re.compile(rb"^registry_raft_link_messages_sent_total (\S+)", re.MULTILINE)
 
 
-class _Use(NamedTuple):
+class Use(NamedTuple):
     """Totals so far, or rates per second."""
 
     seconds: float
@@ -65,12 +65,14 @@ class _Use(NamedTuple):
 def run(stage: Stage) -> Outcome:
     """Compare a read replica with a follower, and many read replicas with one."""
     many = QUICK_MANY if stage.quick else MANY
-    uses: dict[int, list[_Use]] = {FEW: [], many: []}
-    with _secured(stage) as (cluster, token):
+    uses: dict[int, list[Use]] = {FEW: [], many: []}
+    with secured_members(stage) as (cluster, token):
         turns, memory = _lookups(stage, cluster, token)
         for turn in range(1 if stage.quick else stage.turns or TURNS):
             for count in (many, FEW) if turn % 2 else (FEW, many):
-                uses[count].append(_platform(stage, cluster, token, count))
+                with read_replicas(cluster, count) as readers:
+                    alone = cluster.leader()
+                    uses[count].append(play(stage, cluster, token, readers, alone)[0])
     figures = [
         rates(turns, "lookups", READER, FOLLOWER, (MIN_LOOKUP_RATIO, None)),
         *per_core(turns, "lookups", READER, FOLLOWER, (MIN_LOOKUP_RATIO, None)),
@@ -82,7 +84,8 @@ def run(stage: Stage) -> Outcome:
 
 
 @contextmanager
-def _secured(stage: Stage) -> Iterator[tuple[ProcessCluster, str]]:
+def secured_members(stage: Stage) -> Iterator[tuple[ProcessCluster, str]]:
+    """Run three members with TLS; yield them and a token for everything."""
     folder = stage.folder / NAME
     folder.mkdir()
     (tokens, token), files = tokens_file(folder, "*"), certificate(folder)
@@ -118,20 +121,30 @@ def _lookups(stage: Stage, cluster: ProcessCluster, token: str) -> tuple[Turns, 
         return interleaved(stage, sides, pace(stage)), memory
 
 
-def _platform(stage: Stage, cluster: ProcessCluster, token: str, count: int) -> _Use:
-    """Return what a second costs while the instances use ``count`` read replicas."""
-    size, seconds = INSTANCES, SECONDS
-    if stage.quick:
-        size, seconds = QUICK_INSTANCES, QUICK_SECONDS
+def play(
+    stage: Stage,
+    cluster: ProcessCluster,
+    token: str,
+    readers: list[ReplicaProcess],
+    alone: ReplicaProcess,
+    size: int | None = None,
+) -> tuple[Use, int]:
+    """Play a platform through ``readers``, while ``alone`` has a core to itself.
+
+    Return what a second costs, and the bytes of ``alone`` at the end.
+    """
+    size = size or (QUICK_INSTANCES if stage.quick else INSTANCES)
+    seconds = QUICK_SECONDS if stage.quick else SECONDS
     plan = Plan(Mix(), [size], seconds, P99_MS, PREFIX, module_command(worker.MODULE))
-    leader, totals = cluster.leader(), []
-    with read_replicas(cluster, count) as readers, cores.on_core(cores.LOAD):
+    leader, totals, memory, count = cluster.leader(), [], [], len(readers)
+    with cores.on_core(cores.LOAD):
         cores.pin([one.pid for one in (*cluster, *readers)], [cores.LOAD])
-        cores.pin([leader.pid], [cores.SERVER])
+        cores.pin([alone.pid], [cores.SERVER])
 
         def show(period: Period, is_step: bool) -> None:
             if is_step or (period.instances == size and not totals):
                 totals.append(_totals(cluster, leader, readers))
+                memory.append(rss_bytes(alone.pid))
 
         logins = {one.url: f"Bearer {token}" for one in readers}
         target = Target(logins, os.environ["SSL_CERT_FILE"])
@@ -140,18 +153,18 @@ def _platform(stage: Stage, cluster: ProcessCluster, token: str, count: int) -> 
         raise RuntimeError(f"with {count} read replicas: {result.summary}")
     before, after = totals
     took_s = after.seconds - before.seconds
-    use = _Use(*((b - a) / took_s for a, b in zip(before, after, strict=True)))
+    use = Use(*((b - a) / took_s for a, b in zip(before, after, strict=True)))
     stage.tell(f"{count} read replicas: {use}")
-    return use
+    return use, memory[-1]
 
 
 def _totals(
     cluster: ProcessCluster, leader: ReplicaProcess, readers: list[ReplicaProcess]
-) -> _Use:
+) -> Use:
     metrics = ask(leader.url, "/metrics", headers=leader.headers).body
     sent = MESSAGES.search(metrics)
     assert sent is not None
-    return _Use(
+    return Use(
         time.monotonic(),
         cpu_s([leader.pid]),
         float(sent[1]),
@@ -161,7 +174,7 @@ def _totals(
     )
 
 
-def _costs(uses: dict[int, list[_Use]], many: int) -> Iterator[Figure]:
+def _costs(uses: dict[int, list[Use]], many: int) -> Iterator[Figure]:
     for field, name, unit, aim in (
         ("leader_s", "the leader's CPU", "cores", MAX_LEADER_RATIO),
         ("messages", "the leader's messages", "1/s", MAX_LEADER_RATIO),

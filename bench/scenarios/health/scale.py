@@ -59,7 +59,9 @@ check_worker._START = check_worker._START.replace("; main()", {_STAND_IN!r} + "m
 """
 
 
-class _Cores(NamedTuple):
+class Roles(NamedTuple):
+    """One figure for each role."""
+
     leader: float
     follower: float
     workers: float
@@ -73,7 +75,7 @@ def run(stage: Stage) -> Outcome:
         found, per_check_us = [], {}
         for side in (LAST, OURS) if LAST in stage.trees else (OURS,):
             with ExitStack() as stack:
-                cluster = _Cluster(stage, stack, side, count)
+                cluster = CheckedCluster(stage, stack, side, count)
                 found += cluster.costs()
                 per_check_us[side] = [cluster.per_check_us]
                 if side == OURS and count == sizes[-1]:
@@ -87,7 +89,7 @@ def run(stage: Stage) -> Outcome:
     return Outcome(NAME, WORKLOAD, figures=tuple(figures))
 
 
-class _Cluster:
+class CheckedCluster:
     """One side at one size."""
 
     def __init__(self, stage: Stage, stack: ExitStack, side: str, count: int) -> None:
@@ -107,7 +109,9 @@ class _Cluster:
         self._fakes = stack.enter_context(fake_instances(keeps_connections=False))
         self._client = NativeClient(self._peer.token)
         self._living = list(self._peer.servers)
+        # What ``costs`` has found.
         self.per_check_us = 0.0
+        self.cores = self.memory_mb = Roles(0.0, 0.0, 0.0)
 
     def costs(self) -> Iterator[Figure]:
         """Register the instances, and yield what each role uses."""
@@ -120,7 +124,7 @@ class _Cluster:
         time.sleep(1.5 * every_s)
         leader = self._leader()
         before, began_s = self._metrics(leader), time.monotonic()
-        cores = self._cores(leader, every_s * (stage.turns or PERIODS))
+        cores = self.cores = self._cores(leader, every_s * (stage.turns or PERIODS))
         took_s, after = time.monotonic() - began_s, self._metrics(leader)
         made = after["health_checks_total"] - before["health_checks_total"]
         rate_per_s = made / took_s
@@ -134,9 +138,10 @@ class _Cluster:
         yield figure(f"{side}: checks", [rate_per_s], "/s")
         follower = next(one for one in self._living if one is not leader)
         pids = leader.pids, follower.pids, children(leader.pids[0])
-        for role, used, own in zip(_Cores._fields, cores, pids, strict=True):
+        self.memory_mb = Roles(*(sum(map(_mb, own)) for own in pids))
+        for role, used, mb in zip(Roles._fields, cores, self.memory_mb, strict=True):
             yield cost(f"{side}: CPU, {role}", used, "cores")
-            yield cost(f"{side}: memory, {role}", sum(map(_mb, own)), "MB")
+            yield cost(f"{side}: memory, {role}", mb, "MB")
 
     def failover(self) -> Iterator[Figure]:
         """Kill the leader, and watch the next one for longer than a lease lasts."""
@@ -188,7 +193,7 @@ class _Cluster:
             sums[name] = sums.get(name, 0.0) + float(value)
         return sums
 
-    def _cores(self, leader: Server, seconds: float) -> _Cores:
+    def _cores(self, leader: Server, seconds: float) -> Roles:
         others = [one.pids[0] for one in self._living if one is not leader]
 
         def read() -> tuple[float, ...]:
@@ -198,7 +203,7 @@ class _Cluster:
         before, began_s = read(), time.monotonic()
         time.sleep(seconds)
         after, took_s = read(), time.monotonic() - began_s
-        return _Cores(*((a - b) / took_s for a, b in zip(after, before, strict=True)))
+        return Roles(*((a - b) / took_s for a, b in zip(after, before, strict=True)))
 
 
 def _mb(pid: int) -> float:
