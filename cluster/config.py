@@ -126,6 +126,8 @@ class ClusterConfig:
     max_members_schema: int = 1
     # ``host:port`` of the members as the settings give them, by node id.
     peer_addresses: Mapping[str, str] = field(default_factory=dict)
+    # True if clients must log in. Such a member serves only read replicas that do, too.
+    has_tokens: bool = False
 
     @property
     def peers(self) -> tuple[str, ...]:

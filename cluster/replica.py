@@ -141,6 +141,7 @@ class Replica:
             handlers=self._handlers,
             lag_s=node.nearness.lag_s,
             backlog_bytes=self._config.limits.trailing_bytes,
+            has_tokens=self._config.has_tokens,
         )
         await self._surroundings.links.start(self._feed)
         node.start()

@@ -20,6 +20,7 @@ def read_replicas(
     count: int = 1,
     settings: Mapping[str, str] | None = None,
     *,
+    first: int = 1,
     start: bool = True,
 ) -> Iterator[list[ReplicaProcess]]:
     """Run r1, r2, ... with the first member's settings, but with a key of their own."""
@@ -32,7 +33,7 @@ def read_replicas(
         key.chmod(0o600)
         common[KEY_FILE] = str(key)
     readers = []
-    for name in (f"r{number + 1}" for number in range(count)):
+    for name in (f"r{first + number}" for number in range(count)):
         port = ports.take()
         own_url = f"{url.scheme}://{url.hostname}:{port}"
         own = {

@@ -118,10 +118,11 @@ class Feed:
         handlers: Mapping[str, Handler],
         lag_s: Callable[[], float | None],
         backlog_bytes: int,
+        has_tokens: bool,
     ) -> None:
         self._member, self._ledger, self._raft = member, ledger, raft
         self._surroundings = surroundings
-        self._lag_s = lag_s
+        self._lag_s, self._has_tokens = lag_s, has_tokens
         self._loop = asyncio.get_running_loop()
         self._backlog = Backlog(ledger, backlog_bytes)
         self._readers: dict[str, _Reader] = {}
@@ -218,6 +219,8 @@ class Feed:
         former = self._readers.get(peer)
         if said.schema < self._ledger.min_schema:
             return messages.OLDER_VERSION
+        if self._has_tokens and not said.has_tokens:
+            return messages.NO_TOKENS
         if former is None and len(self._readers) >= MAX_READERS:
             return messages.TOO_MANY
         is_alive = former is not None and self._loop.time() - former.heard_s < SILENT_S

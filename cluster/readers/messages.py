@@ -29,6 +29,7 @@ T = TypeVar("T")
 CALL, RELAY = "reader.call", "reader.relay"
 # Why a member refuses a read replica's hello.
 OLDER_VERSION, TOO_MANY, SAME_NAME = "older_version", "too_many_readers", "same_name"
+NO_TOKENS = "no_tokens"
 
 
 class Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -41,6 +42,7 @@ class Hello(Message, frozen=True, gc=False):
     incarnation: Count
     advertise: str
     schema: int
+    has_tokens: bool = False
 
 
 class Poll(Message, frozen=True, gc=False, tag=1):

@@ -62,6 +62,7 @@ OTHER_CLUSTER_S = 5.0
 START_OVER = "this read replica starts over"
 REFUSALS = {
     "bad_hello": "it is older than 0.7.0, or cannot understand this read replica",
+    messages.NO_TOKENS: "its clients need tokens: set SERVICE_REGISTRY_TOKENS_FILE",
     messages.TOO_MANY: "it has the most read replicas that it takes",
     messages.SAME_NAME: "another replica has this name: set SERVICE_REGISTRY_NODE_ID",
 }
@@ -136,7 +137,7 @@ class Reader:
     def hello(self) -> bytes:
         config = self._config
         return messages.encode(
-            Hello(self._incarnation, config.advertise, config.schema)
+            Hello(self._incarnation, config.advertise, config.schema, config.has_tokens)
         )
 
     def on_hello(self, peer: str, hello: bytes) -> str | None:
@@ -148,6 +149,9 @@ class Reader:
     def on_refused(self, peer: str, reason: str) -> None:
         if reason == messages.OLDER_VERSION:
             self._surroundings.fatal("the cluster was upgraded: upgrade this replica")
+        if reason in REFUSALS and reason != self._refusals.get(peer):
+            details = {"member": peer, "reason": REFUSALS[reason]}
+            self._surroundings.report("a member refuses this read replica", details)
         self._refusals[peer] = reason
 
     def on_connected(self, peer: str) -> None:

@@ -58,6 +58,7 @@ REJECTED_EVERY_S = 10.0
 WARNINGS = frozenset(
     {
         "a damaged file is written anew",
+        "a member refuses this read replica",
         "cannot answer a member",
         "a new connection to a peer would fail",
         "a peer is connected by the Raft key only",
@@ -169,6 +170,7 @@ class Replication:
                 may_be_large=may_be_large,
                 max_members_schema=SchemaOf.seven_replicas,
                 peer_addresses={peer: str(at) for peer, at in cluster.peers.items()},
+                has_tokens=bool(config.auth.tokens_file),
             ),
             self.machine,
             surroundings,

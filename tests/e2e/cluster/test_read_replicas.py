@@ -152,6 +152,22 @@ def test_a_backup_can_be_saved_from_a_read_replica(site, tmp_path):
     assert run([], "snapshot", "inspect", tmp_path / "file")[0] == 0
 
 
+def test_members_with_tokens_refuse_a_read_replica_without_them(site):
+    cluster, *_ = site
+    open_to_all = {"SERVICE_REGISTRY_TOKENS_FILE": ""}
+    with read_replicas(cluster, 1, open_to_all, first=3, start=False) as (reader,):
+        reader.start()
+        wait_until(reader.state, "a listening read replica", deadline_s=30)
+        refused = "A member refuses this read replica"
+        wait_until(lambda: len(reader.logged(refused)) == 3, "refusals", deadline_s=30)
+
+        assert (
+            "set SERVICE_REGISTRY_TOKENS_FILE"
+            in ask(reader.url, "/ready").body.decode()
+        )
+        assert ask(reader.url, "/services/own").status == 503
+
+
 def test_a_feeder_that_stops_fails_no_write(site):
     cluster, first, _ = site
     feeder = cluster[feeder_of(first)]
