@@ -48,6 +48,8 @@ class FrameReader:
             return None
         length = int.from_bytes(self._buffer[self._at : start], "big")
         if length > self.limit_bytes:
+            if length == int.from_bytes(b"HTTP"):
+                raise FrameTooLong("that is an HTTP port, not a Raft port")
             raise FrameTooLong(f"{length} bytes announced, {self.limit_bytes} allowed")
         if len(self._buffer) < start + length:
             return None

@@ -116,7 +116,7 @@ def _reader_mistakes(cluster: ClusterSettings, origins: Mapping[str, str]) -> li
     if cluster.node_id in cluster.peers:
         return [
             f"{_named('cluster.node_id', origins)} = {cluster.node_id!r} is a member's"
-            " id: give the read replica another one, or none"
+            " id: give the read replica another one, or take it out of the peers"
         ]
     return []
 
@@ -133,10 +133,12 @@ def _node_id_mistakes(
         is_renamed = "service-registry-0" in cluster.peers and not re.fullmatch(
             r"service-registry-[0-9]+", cluster.node_id
         )
-        hint = "; an overlay that renames needs the transformer k8s/renamed"
+        hint = "a read replica needs SERVICE_REGISTRY_READ_REPLICA=1"
+        if is_renamed:
+            hint = "an overlay that renames needs the transformer k8s/renamed"
         return [
             f"{_named('cluster.node_id', origins)} = {cluster.node_id!r}"
-            f" is not one of the peers ({ids}){hint if is_renamed else ''}"
+            f" is not one of the peers ({ids}); {hint}"
         ]
     return []
 

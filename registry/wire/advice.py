@@ -221,6 +221,8 @@ ADVICE = {
     " Raft key",
     "read_replica_not_asked": "let SERVICE_REGISTRY_ADVERTISE of each be an address"
     " that can be reached from here. If they have just stopped, do nothing",
+    "members_out_of_reach": "run `registry doctor` where the members can be reached,"
+    " such as on their machines",
     "members_unknown": "start the missing replica. The rest happens by itself."
     " If it will never run, `registry member remove` it",
     "upgrade_pending": "run `registry upgrade finalize` once all replicas have the new"

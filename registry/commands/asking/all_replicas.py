@@ -252,13 +252,13 @@ def _ask_readers(
     def ask_one(reader: ReadReplica) -> Replica:
         name, url, ip = reader.node_id, _known_url(reader.http), reader.ip_address
         direct = [Place(url, ip, is_name_outdated=True)] if ip else []
-        failures = []
+        failures = {}
         for place in dict.fromkeys([*direct, Place(url), *shared]):
             one = _as_member(name, replica_at(place, token, name, timeout_s=timeout_s))
             if one.status:
                 return one
-            failures.append(one)
-        return given.get(name, failures[0])
+            failures[place] = one
+        return given.get(name, failures[Place(url)])
 
     found = given | _at_once(ask_one, heard)
     return tuple(found[name] for name in sorted(found))

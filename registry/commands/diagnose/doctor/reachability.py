@@ -61,7 +61,10 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
     total, down = len(state.replicas), not_running(state)
     running, needed = total - len(down), total // 2 + 1
     empty = [s.node_id for s in state.statuses if s.waiting_code in DISK_WAS_EMPTY]
-    if is_new(state):
+    if not running:  # Only read replicas answer.
+        text = "no member answers here or reaches a read replica, so it is unknown"
+        yield finding("members_out_of_reach", f"{text} whether they run")
+    elif is_new(state):
         yield rules.not_founded(running, total)
     elif running < needed:
         text = f"no quorum: {running} of {total} replicas run, and {needed} are needed"
@@ -115,7 +118,7 @@ def silent(state: ClusterState) -> Iterator[Finding]:
         elif by := _peers_in_contact(state, replica.node_id):
             if replica.url:  # Otherwise see `not_asked`.
                 yield _silent_here(state, replica, f"{listed(by)} can reach it")
-        else:
+        elif state.statuses or state.leader:  # Otherwise see `no_leader`.
             yield from _down(state, replica, text)
 
 
@@ -196,6 +199,9 @@ def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
 def _silent_here(state: ClusterState, replica: Replica, others: str) -> Finding:
     """Judge a replica that only its peers reach: is it at fault, or is our address?"""
     node_id, url = replica.node_id, replica.url
+    if not state.statuses:  # This network may lead only to the read replicas.
+        text = f"{node_id}: not asked at {url} ({replica.reason}); {others}"
+        return Finding("not_asked", text, ADVICE["members_out_of_reach"])
     if replica.reason.startswith(UNKNOWN_HOST):
         text = f"{node_id}: not asked at {url}, as {replica.reason}; {others}"
         return Finding("not_asked", text, ADVICE["out_of_reach"])

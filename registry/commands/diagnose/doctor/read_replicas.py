@@ -47,5 +47,5 @@ def notes(state: ClusterState) -> Iterator[Finding]:
             yield Finding(rules.PROBLEM, f"read replica {found.text}", found.advice)
     if silent := [one for one in state.readers if one.status is None]:
         names = listed([f"{one.node_id} ({one.reason})" for one in silent])
-        text = "the mistakes of their clients are unknown, as these read replicas were"
-        yield finding(READER_NOT_ASKED, f"{text} not asked: {names}")
+        text = "could not be asked, so their clients were not checked"
+        yield finding(READER_NOT_ASKED, f"these read replicas {text}: {names}")

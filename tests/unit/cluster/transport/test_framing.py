@@ -32,6 +32,14 @@ def test_frames_are_the_same_however_the_stream_is_cut(
     assert reader.pending_bytes == 0
 
 
+def test_an_http_response_is_named() -> None:
+    reader = FrameReader(limit_bytes=100)
+    reader.feed(b"HTTP/1.0 400 Bad Request")
+
+    with pytest.raises(FrameTooLong, match="an HTTP port, not a Raft port"):
+        reader.next_frame()
+
+
 def test_a_long_frame_is_refused_when_it_is_announced() -> None:
     reader = FrameReader(limit_bytes=100)
     reader.feed((101).to_bytes(4, "big"))

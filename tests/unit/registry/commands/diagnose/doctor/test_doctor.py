@@ -796,6 +796,7 @@ def test_every_finding_has_a_row_here() -> None:
         "keys_not_backed_up",
         "locked_out",
         "member_alone",
+        "members_out_of_reach",
         "no_feeder",
         "not_asked",
         "not_started",

@@ -101,12 +101,23 @@ def test_the_doctor_fails_only_if_no_read_replica_is_fed() -> None:
     assert problems(doctor(unfed, replace(VIEW, readers=()))) == ["no_feeder"]
 
 
-def test_members_that_only_a_read_replica_reaches_are_not_called_down() -> None:
-    members = tuple(Replica(one, f"http://{one}", None, UNKNOWN_HOST) for one in "abc")
+@pytest.mark.parametrize("why", [UNKNOWN_HOST, "Network is unreachable"])
+def test_members_that_only_a_read_replica_reaches_are_not_called_down(why) -> None:
+    members = tuple(Replica(one, f"http://{one}", None, why) for one in "abc")
     state = ClusterState(members, readers=(answer("r", FED),))
 
     assert state.leader == "a"
     assert problems(findings_of(state)) == ["not_asked"] * 3
+
+
+def test_members_that_nobody_here_reaches_are_not_called_down_either() -> None:
+    cut_off = tuple(replace(one, connected=False) for one in MEMBERS)
+    members = tuple(Replica(one, f"http://{one}", None, "timed out") for one in "abc")
+    reader = answer("r", replace(UNFED, members=cut_off), degraded=("leader_silent",))
+
+    found = findings_of(ClusterState(members, readers=(reader,)))
+
+    assert problems(found) == ["members_out_of_reach", "no_feeder"]
 
 
 def test_a_read_replica_names_a_member_that_its_feeder_misses() -> None:
