@@ -308,7 +308,8 @@ class Feed:
             for one in view.members
         )
         view = replace(view, members=members)
-        self._send(reader.peer, Status(poll.sent_s, view, self._lag_s() or 0.0))
+        lag_s, reached = self._lag_s() or 0.0, self._surroundings.links.peer_addresses()
+        self._send(reader.peer, Status(poll.sent_s, view, lag_s, reached))
 
     # -- feeding
 

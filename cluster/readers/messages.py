@@ -66,6 +66,8 @@ class Status(Message, frozen=True, gc=False, tag=2):
     sent_s: float
     view: ClusterView
     lag_s: float
+    # Where this member reaches the others. Their names may still lead elsewhere.
+    peer_addresses: dict[str, str] = {}
 
 
 class Subscribe(Message, frozen=True, gc=False, tag=3):

@@ -220,6 +220,7 @@ class Reader:
 
     def _on_status(self, source: Source, status: Status) -> None:
         source.view, source.asked_s = status.view, status.sent_s
+        self._take_hints(source, status)
         if source is not self._feeder:
             return
         self._intake.note(status)
@@ -230,6 +231,15 @@ class Reader:
             self._links.forget(node_id)
             self._refusals.pop(node_id, None)
         self._learned = members.keys() - self._config.members
+
+    def _take_hints(self, source: Source, status: Status) -> None:
+        """Find members that have moved, while DNS still has their former addresses."""
+        # A hint ends the dialler's backoff, so a wrong one must not come at each poll.
+        if status.sent_s - source.hinted_s < KEEP_ALIVE_S:
+            return
+        source.hinted_s = status.sent_s
+        for node_id in sorted(status.peer_addresses.keys() - self._sources.keys()):
+            self._links.hint(node_id, status.peer_addresses[node_id])
 
     def _choose(self) -> None:
         """Move to the best feeder. A snapshot is loaded to its end first."""
@@ -411,7 +421,8 @@ class Reader:
             asking = view.feeder, messages.RELAY, messages.encode(relay)
             return await self._questions.ask(*asking, deadline_s) or None
 
-        names = sorted(direct | readers_of(view))
+        # An old status has no conditions, but still lists the read replicas.
+        names = sorted(direct | readers_of(view) | {r.node_id for r in view.readers})
         return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
 
     # -- reading
@@ -452,8 +463,10 @@ class Reader:
 
     def glance(self) -> Glance:
         """Return the part of the status that may change at any moment."""
-        view = self.status()
-        return Glance(view.role, view.term, view.applied_index, view.caught_up)
+        told = self._told_by.view if self._told_by and self._intake.has_state else None
+        is_ready = self._intake.caught_up and not self._is_over
+        term = told.term if told else 0
+        return Glance(Role.FOLLOWER, term, self.applied_index, is_ready)
 
     def status(self) -> ClusterView:
         """Return the feeder's view, with this replica's own index and age."""

@@ -31,6 +31,8 @@ class Source:
     asked_s: float = 0.0
     polled_s: float = float("-inf")
     unanswered: int = 0
+    # When its addresses of the other members were last used.
+    hinted_s: float = float("-inf")
 
     @property
     def may_feed(self) -> bool:
