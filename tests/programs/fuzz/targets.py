@@ -47,6 +47,7 @@ from tests.programs.fuzz import (
     dns_packets,
     eureka,
     fast_path,
+    feed,
     http,
     load_responses,
 )
@@ -264,6 +265,8 @@ TARGETS: dict[str, Target] = {
         raft_wire.decode,
         (ValueError,),
     ),
+    "feed-to-member": Target(feed.TO_MEMBER, feed.to_member, (ValueError,)),
+    "feed-to-reader": Target(feed.TO_READER, feed.to_reader, (ValueError,)),
     "command": Target(
         [path_of(name).read_bytes() for name, *_ in HISTORY],
         decode,
