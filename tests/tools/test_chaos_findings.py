@@ -7,7 +7,8 @@ from tests.programs.chaos.checkers.answers import check_answers
 from tests.programs.chaos.checkers.availability import check_availability
 from tests.programs.chaos.checkers.lifetimes import Lifetime
 from tests.programs.chaos.checkers.lives import _lingering
-from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence, Run
+from tests.programs.chaos.episodes import FEEDER_STOPS
+from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence, Fault, Run
 from tests.programs.chaos.findings import Finding, Late, gathered
 from tests.programs.chaos.run import Outcome
 
@@ -32,6 +33,16 @@ def test_only_a_call_that_timed_out_is_late(op, code, kind):
     found = check_answers(evidence) + check_availability(evidence)
 
     assert set(map(type, found)) == {kind}
+
+
+@pytest.mark.parametrize(
+    ("episode", "found"), [("a feeder: kill", 0), (FEEDER_STOPS, 1)]
+)
+def test_the_graceful_stop_of_a_feeder_excuses_no_failed_write(episode, found):
+    fault = Fault(episode.split()[-1], ("a",), 1, 2, episode)
+    write = Call("client", "r", "register", "kept-0", 1, 2, UNKNOWN, "outcome_unknown")
+
+    assert len(check_availability(Evidence([RUN, fault, write]))) == found
 
 
 def test_wrong_result_is_not_merged_into_a_late_one():

@@ -68,6 +68,12 @@ def cut_off_a_follower(scene: Scene) -> None:
     scene.wait(6.0)
 
 
+def cut_off_a_read_replica(scene: Scene) -> None:
+    """It misses what the other one writes, and then subscribes again."""
+    scene.bed.partition(scene.reader(), scene.bed.node_ids)
+    scene.wait(5.0)
+
+
 def let_all_be_well(scene: Scene) -> None:
     """What shows without any fault."""
     scene.wait(2.0)
@@ -94,13 +100,17 @@ SCRIPTS: dict[str, tuple[Act, set[str]]] = {
         cut_off_a_follower,
         {"keys: EARLY END", "keys: NOT LINEARIZABLE"},
     ),
+    "skip-missed-entries": (cut_off_a_read_replica, {"replicas", "content"}),
 }
 
 
 def findings(folder: Path, act: Act, *, command: tuple[str, ...]) -> list[Finding]:
     """Run a cluster under load with one episode, and judge."""
     steps = [Step(Episode(act.__name__, frozenset(), act), 1.0, SEED)]
-    bed = process_bed(folder, settings=lambda _: cluster_settings(), command=command)
+    readers = 2 if act is cut_off_a_read_replica else 0
+    bed = process_bed(
+        folder, readers=readers, settings=lambda _: cluster_settings(), command=command
+    )
     with bed as running:
         return run_chaos(
             running, seed=SEED, seconds=LONGEST_S, folder=folder / "run", steps=steps

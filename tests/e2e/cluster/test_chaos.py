@@ -20,8 +20,11 @@ LEAST_FAULTS = 2
 LEAST_CALLS = 1_000
 
 
-def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
-    bed = process_bed(tmp_path, settings=lambda _: cluster_settings())
+@pytest.mark.parametrize(
+    "readers", [0, pytest.param(2, marks=pytest.mark.before_release)]
+)
+def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path, readers: int) -> None:
+    bed = process_bed(tmp_path, readers=readers, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
             running,
@@ -36,5 +39,5 @@ def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
     assert len(faults) >= LEAST_FAULTS
     assert len(outcome.evidence.of(Call)) >= LEAST_CALLS
     assert any(c.op == "lock" and c.result for c in outcome.evidence.of(KeyCall))
-    assert len(outcome.evidence.of(Ending)) == len(running.node_ids)
+    assert len(outcome.evidence.of(Ending)) == len(running.node_ids) + readers
     assert (tmp_path / "run" / PAGE).stat().st_size > 0

@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> int:
     if asked.tokens:
         return _with_tokens(console, data, seed=seed, seconds=seconds, size=asked.size)
     with (
-        _bed(asked.bed, data, size=asked.size) as bed,
+        _bed(asked.bed, data, size=asked.size, readers=asked.readers) as bed,
         shown(console, seconds) as show,
     ):
         outcome = run_chaos(
@@ -87,12 +87,18 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     kind("--tokens", action="store_true", help="manage and use tokens instead; no page")
     kind("--bed", choices=("processes", "containers"), default="processes")
     add("--size", type=int, choices=(3, 5), default=3, help="replicas (default 3)")
+    add("--readers", type=int, choices=range(5), default=0, help="read replicas")
     add("--folder", type=Path, help="for page and evidence; default: a new one")
     add("--judge", type=Path, help="no run: judge the evidence file of an earlier one")
-    return parser.parse_args(arguments)
+    asked = parser.parse_args(arguments)
+    if asked.readers and (asked.tokens or asked.bed != "processes"):
+        parser.error("--readers needs the bed of processes, without --tokens")
+    return asked
 
 
-def _bed(name: str, folder: Path, *, size: int) -> AbstractContextManager[Bed]:
+def _bed(
+    name: str, folder: Path, *, size: int, readers: int
+) -> AbstractContextManager[Bed]:
     """Return a bed; only the one asked for is imported, as the other needs docker."""
 
     def settings(_: str) -> Mapping[str, str]:
@@ -101,7 +107,7 @@ def _bed(name: str, folder: Path, *, size: int) -> AbstractContextManager[Bed]:
     if name == "processes":
         from tests.programs.chaos.beds.processes import process_bed
 
-        return process_bed(folder, size=size, settings=settings)
+        return process_bed(folder, size=size, readers=readers, settings=settings)
     from tests.programs.chaos.beds.containers import container_bed
 
     return container_bed(folder, size=size, settings=settings)

@@ -20,6 +20,8 @@ class Bed(Protocol):
     # ``processes`` or ``containers``.
     name: str
     node_ids: tuple[str, ...]
+    # The read replicas, which take the clients. They are not among ``node_ids``.
+    reader_ids: tuple[str, ...]
     # Names of the methods of this class that this bed can do, here and now.
     verbs: frozenset[str]
     # An address of this machine at which the replicas reach services under test.
@@ -30,6 +32,9 @@ class Bed(Protocol):
 
     def leader(self) -> str | None:
         """Return the leader that all that answer agree on; None if they do not."""
+
+    def feeder(self, reader_id: str) -> str | None:
+        """Return the member that feeds a read replica. Only beds with some have it."""
 
     def wait_ready(self, *, deadline_s: float = 60.0) -> None:
         """Wait until all replicas run, are ready and agree on a leader."""

@@ -2,7 +2,7 @@
 
 An episode does harm and lets it last; `Recorded.put_right` is what ends it. Each harm
 befalls the leader in one episode and a follower in another; those that befall several
-stand below the harms.
+stand below the harms. On a bed with read replicas, a feeder takes the follower's place.
 """
 
 from collections.abc import Callable
@@ -16,6 +16,7 @@ HOUR_S = 3_600.0
 LONG_DEATH_S = 600.0
 # How long harm lasts: an election is over in one second.
 LAST_S = (1.5, 5.0)
+FEEDER_STOPS = "a feeder: stop"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +42,15 @@ class Scene:
         number = self.random.random()
         others = self.others(self.leader())
         return others[int(number * len(others))]
+
+    def reader(self) -> str:
+        """Return a read replica."""
+        return self.random.choice(self.bed.reader_ids)
+
+    def feeder(self) -> str:
+        """Return the feeder of a read replica, or a follower if it has none."""
+        follower = self.follower()
+        return self.bed.feeder(self.reader()) or follower
 
     def others(self, but: str) -> list[str]:
         """Return all replicas but this one."""
@@ -220,7 +230,33 @@ def _two_at_once(scene: Scene) -> None:
     scene.last(max(harm.ttls for harm in harms) * scene.ttl_s)
 
 
+def _cut_feed(scene: Scene) -> None:
+    """A read replica loses only its feeder, in one direction or both."""
+    reader, feeder = scene.reader(), scene.follower()
+    inbound, outbound = scene.random.choice(
+        ((True, True), (True, False), (False, True))
+    )
+    feeder = scene.bed.feeder(reader) or feeder
+    scene.bed.partition(reader, [feeder], inbound=inbound, outbound=outbound)
+    scene.last()
+
+
+def _promote_feeder(scene: Scene) -> None:
+    """Leaders stop and return until a feeder has taken over, but at most four."""
+    for _ in range(4):
+        feeders = {scene.bed.feeder(reader) for reader in scene.bed.reader_ids}
+        scene.bed.stop(scene.leader())
+        scene.last()
+        is_done = scene.bed.leader() in feeders
+        scene.bed.put_right()
+        if is_done:
+            return
+
+
+# A read replica has no disk.
+READER_HARMS = ("kill", "stop", "pause", "cut off", "slow links")
 OFTEN = {"the leader: kill": 3, "the leader: cut off": 2}
+OFTEN |= {"a feeder: kill": 3, FEEDER_STOPS: 3, "a feeder: cut off": 2}
 EPISODES = (
     *(
         Episode(name, harm.verbs, _on(harm, chosen), times=OFTEN.get(name, 1))
@@ -242,5 +278,20 @@ EPISODES = (
         _verbs("kill", "start"),
         _majority_stays_dead,
         is_long=True,
+    ),
+    *(
+        Episode(
+            name, harm.verbs | {"feeder"}, _on(harm, chosen), times=OFTEN.get(name, 1)
+        )
+        for harm in HARMS
+        for name, chosen in (
+            (f"a feeder: {harm.name}", Scene.feeder),
+            (f"a read replica: {harm.name}", Scene.reader),
+        )
+        if chosen is Scene.feeder or harm.name in READER_HARMS
+    ),
+    Episode("a feed: cut", _verbs("feeder", "partition", "heal"), _cut_feed, times=2),
+    Episode(
+        "a feeder: leads", _verbs("feeder", "stop", "start"), _promote_feeder, times=2
     ),
 )

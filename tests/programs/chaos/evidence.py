@@ -27,6 +27,18 @@ class Run(msgspec.Struct, frozen=True, tag="run", omit_defaults=True):
     # Time to live of every registration that has one.
     ttl_s: float
     began_s: float
+    # The read replicas, which are not among ``nodes``.
+    readers: tuple[str, ...] = ()
+
+    @property
+    def serving(self) -> tuple[str, ...]:
+        """The replicas that take the clients."""
+        return self.readers or self.nodes
+
+    @property
+    def replicas(self) -> tuple[str, ...]:
+        """The members and the read replicas."""
+        return (*self.nodes, *self.readers)
 
 
 class Call(msgspec.Struct, frozen=True, gc=False, tag="call", omit_defaults=True):

@@ -162,7 +162,7 @@ def _means(evidence: Evidence) -> Iterator[Figure]:
             end_s - 2 * ONE_LIFE_S,
             ONE_LIFE_S,
         )
-    for replica in evidence.run.nodes:
+    for replica in evidence.run.replicas:
         own = [look for look in evidence.of(Look) if look.replica == replica]
         for when, (one_s, other_s, lasts_s) in spans.items():
             first = [look for look in own if 0 <= look.at_s - one_s <= lasts_s]

@@ -69,7 +69,7 @@ def leader_at(changes: Sequence[tuple[float, str]], at_s: float) -> str:
 
 def fault_spans(evidence: Evidence) -> Iterator[tuple[str, Fault, float]]:
     """Yield each fault per target, and when it was over: when its remedy was done."""
-    open_faults: dict[str, list[Fault]] = {n: [] for n in evidence.run.nodes}
+    open_faults: dict[str, list[Fault]] = {n: [] for n in evidence.run.replicas}
     for fault in evidence.of(Fault):
         for node_id in fault.targets:
             own = open_faults[node_id]

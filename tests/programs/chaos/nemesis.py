@@ -42,6 +42,7 @@ def possible(
         episode
         for episode in EPISODES
         if episode.verbs <= set(verbs)
+        and not ("feeder" in verbs and episode.name.startswith("a follower:"))
         and episode.size <= size
         and (not episode.is_long or seconds >= LONG_RUN_S)
     ]

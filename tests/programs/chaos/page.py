@@ -38,8 +38,8 @@ def page(
         tag("h1", title, " · ", verdict),
         tag(
             "p",
-            f"{faults} faults in {took} on {run.bed}, replicas {', '.join(run.nodes)}; "
-            f"time to live {run.ttl_s:g} s",
+            f"{faults} faults in {took} on {run.bed}, "
+            f"replicas {', '.join(run.replicas)}; time to live {run.ttl_s:g} s",
         ),
         tag("p", "Again: ", tag("code", command)),
         tag("h2", "What happened"),

@@ -53,7 +53,7 @@ class _Plot:
         self._from_s = began_s(evidence)
         self._took_s = max(ended_s(evidence) - self._from_s, 1.0)
         self._width = max(LEAST_WIDTH, self._took_s * PX_PER_S)
-        self._nodes = evidence.run.nodes
+        self._nodes = evidence.run.replicas
         self._lanes_end = TOP + len(self._nodes) * (LANE + LANE_GAP)
         self._rates_top = self._lanes_end + PANEL_GAP
         self._latency_top = self._rates_top + PANEL + PANEL_GAP

@@ -48,6 +48,7 @@ class Recorded:
         self._recorder = recorder
         self.name = bed.name
         self.node_ids = bed.node_ids
+        self.reader_ids = bed.reader_ids
         self.verbs = bed.verbs
         self.service_host = bed.service_host
         # Told in the detail of each fault.
@@ -56,7 +57,9 @@ class Recorded:
         self.down: set[str] = set()
         self._links = Links(bed.node_ids)
         self._wiped: set[str] = set()
-        self._harmed: dict[str, set[str]] = {n: set() for n in bed.node_ids}
+        self._harmed: dict[str, set[str]] = {
+            n: set() for n in (*bed.node_ids, *bed.reader_ids)
+        }
         self._ending: list[tuple[str, tuple[str, ...], float]] = []
 
     @property
@@ -77,6 +80,10 @@ class Recorded:
     def leader(self) -> str | None:
         """Return the leader that all that answer agree on."""
         return self._bed.leader()
+
+    def feeder(self, reader_id: str) -> str | None:
+        """Return the member that feeds a read replica."""
+        return self._bed.feeder(reader_id)
 
     def wait_ready(self, *, deadline_s: float = READY_S) -> None:
         """Wait until all are ready; then what was put right is over.
@@ -111,7 +118,7 @@ class Recorded:
             "start": self.start,
         }
         for name, remedy in remedies.items():
-            for node_id in self.node_ids:
+            for node_id in needs:
                 if name in needs[node_id]:
                     remedy(node_id)
         doubtful = [n for n, verbs in harmed.items() if verbs & MAY_END]

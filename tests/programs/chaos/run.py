@@ -7,7 +7,7 @@ timeline if anything is wrong.
 import sys
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bench.launchers.deadlines import note_missed_deadline
@@ -21,6 +21,7 @@ from tests.programs.chaos.page import page
 from tests.programs.chaos.recorded import NeverReady, Recorded
 from tests.programs.chaos.timeline import timeline
 from tests.programs.chaos.workload import Workload
+from tests.programs.chaos.workload.calls import Chosen
 from tests.programs.chaos.workload.endings import record_endings
 from tests.support.processes.background import Background
 
@@ -109,7 +110,7 @@ def run_chaos(
     recorder = Recorder(folder / EVIDENCE)
     try:
         began_s = time.monotonic()
-        recorder.add(Run(bed.name, seed, bed.node_ids, ttl_s, began_s))
+        recorder.add(Run(bed.name, seed, bed.node_ids, ttl_s, began_s, bed.reader_ids))
         recorded = Recorded(bed, recorder)
         nemesis = Nemesis(
             recorded, seed=seed, ttl_s=ttl_s, steps=steps, least_faults=least_faults
@@ -138,7 +139,8 @@ def _happen(
 ) -> None:
     run = recorder.evidence.run
     bed.wait_ready()
-    workload = Workload(bed, recorder, seed=run.seed, ttl_s=run.ttl_s)
+    serving = Chosen(run.serving, bed.service_host, bed.url)
+    workload = Workload(serving, recorder, seed=run.seed, ttl_s=run.ttl_s)
     with workload, _Telling(workload, nemesis, run.began_s, progress):
         try:
             workload.wait_acknowledged(CALM_WRITES)
@@ -149,7 +151,8 @@ def _happen(
             bed.wait_ready()
         except (NeverReady, AssertionError) as error:  # the latter of waiting
             recorder.add(Stuck(time.monotonic(), f"after {nemesis.episode}: {error}"))
-        record_endings(bed, recorder, services=workload.services)
+        everyone = replace(serving, node_ids=run.replicas)
+        record_endings(everyone, recorder, services=workload.services)
 
 
 class _Telling(Background):
@@ -185,9 +188,10 @@ class _Telling(Background):
 
 def command(run: Run, *, seconds: float) -> str:
     """Return what repeats a run."""
+    readers = f" --readers {len(run.readers)}" if run.readers else ""
     return (
         f"make chaos MINUTES={seconds / 60:.3g} SEED={run.seed}"
-        f' ARGS="--bed {run.bed} --size {len(run.nodes)}"'
+        f' ARGS="--bed {run.bed} --size {len(run.nodes)}{readers}"'
     )
 
 

@@ -69,7 +69,7 @@ def touched(
     """
     faults = evidence.of(Fault)
     found: dict[str, list[Span]] = {
-        node_id: [] for run in evidence.of(Run) for node_id in run.nodes
+        node_id: [] for run in evidence.of(Run) for node_id in run.replicas
     }
     remedies = [fault for fault in faults if fault.is_over]
     for fault in faults:
@@ -111,8 +111,9 @@ def anywhere(evidence: Evidence) -> Spans:
 
 
 def headless(evidence: Evidence) -> Spans:
-    """Return when fewer replicas than a majority were without a fault."""
-    spans_of = touched(evidence)
+    """Return when fewer members than a majority were without a fault."""
+    readers = {reader for run in evidence.of(Run) for reader in run.readers}
+    spans_of = {n: spans for n, spans in touched(evidence).items() if n not in readers}
     moments = [(begin_s, 1) for spans in spans_of.values() for begin_s, _ in spans]
     moments += [(end_s, -1) for spans in spans_of.values() for _, end_s in spans]
     spans: list[Span] = []

@@ -10,6 +10,7 @@ SENTENCES = {
     "acceptance": "these peers to accept it",
     "data_directory": "its data directory to be read",
     "empty_directory": "an empty data directory",
+    "feeder": "the state of|these members to accept it|a member that has caught up",
     "founding": "all members, to found the cluster",
     "leader": "a leader($|;)",
     "leader_log": "the leader's log",

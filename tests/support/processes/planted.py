@@ -24,6 +24,8 @@ import orjson
 from cluster.raft.divergence import Divergence
 from cluster.raft.leader_contact import LeaderContact
 from cluster.raft.nearness import Nearness
+from cluster.readers.intake import Intake
+from cluster.readers.messages import Entries
 from cluster.replica import Replica
 from cluster.state_machine import Applied
 from cluster.storage import files
@@ -227,6 +229,18 @@ def _enter_checks_late() -> None:
     setattr(Leadership, "_enter_all", late)  # noqa: B010
 
 
+def _skip_missed_entries() -> None:
+    """A read replica goes on where its new feeder is, and compares no CRCs."""
+
+    async def apply(self: Intake, message: Entries) -> None:
+        for entry in message.entries:
+            kept = entry if self.is_confirmed or not self.caught_up else b""
+            self._ledger.apply(self._ledger.index + 1, kept)
+        self.is_confirmed = True
+
+    setattr(Intake, "_apply", apply)  # noqa: B010
+
+
 def _report_collections() -> None:
     """No defect: SIGURG forces a full garbage collection, and prints its figures."""
 
@@ -258,6 +272,7 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "refuse-new-tokens": _refuse_new_tokens,
     "keep-grants": _keep_grants,
     "enter-checks-late": _enter_checks_late,
+    "skip-missed-entries": _skip_missed_entries,
     "report-collections": _report_collections,
 }
 

@@ -34,6 +34,7 @@ class ContainerBed:
     """Three or five replicas in containers (see `tests.programs.chaos.bed.Bed`)."""
 
     name = "containers"
+    reader_ids = ()
     verbs = frozenset(
         {
             "kill", "stop", "start", "pause", "resume", "starve", "feed",

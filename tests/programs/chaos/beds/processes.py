@@ -19,6 +19,8 @@ from random import Random
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import COMMAND, ReplicaProcess
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import read_keys_text
 from tests.programs.chaos.bed import BedFailed
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.chaos.beds.shim import Control, Shim, compile_shim
@@ -50,24 +52,30 @@ class ProcessBed:
     service_host = LOOPBACK
 
     def __init__(
-        self, cluster: ProcessCluster, relays: Relays, shims: Mapping[str, Shim]
+        self,
+        cluster: ProcessCluster,
+        relays: Relays,
+        shims: Mapping[str, Shim],
+        readers: Mapping[str, ReplicaProcess],
     ) -> None:
-        self.node_ids = tuple(cluster.replicas)
+        self.node_ids, self.reader_ids = tuple(cluster.replicas), tuple(readers)
         self.verbs = VERBS | (SHIM_VERBS if shims else frozenset())
-        # How often each replica was started again.
-        self.starts = dict.fromkeys(self.node_ids, 0)
+        self.verbs |= {"feeder"} if readers else set()
         self._cluster = cluster
+        self._processes = {**cluster.replicas, **readers}
+        # How often each replica was started again.
+        self.starts = dict.fromkeys(self._processes, 0)
         self._relays = relays
         self._shims = shims
         self._random = Random(SEED)
 
     def __getitem__(self, node_id: str) -> ReplicaProcess:
         """Return the process and what it logs; for tests of the bed."""
-        return self._cluster[node_id]
+        return self._processes[node_id]
 
     def url(self, node_id: str) -> str:
         """See Bed."""
-        return self._cluster[node_id].url
+        return self._processes[node_id].url
 
     def leader(self) -> str | None:
         """See Bed."""
@@ -78,16 +86,27 @@ class ProcessBed:
         leader, _ = named.pop()
         return str(leader) if leader else None
 
+    def feeder(self, reader_id: str) -> str | None:
+        """See Bed."""
+        return str(self[reader_id].state().get("feeder") or "") or None
+
+    def _are_fed(self) -> bool:
+        return all(
+            self[reader].is_ready and self.feeder(reader) not in (None, self.leader())
+            for reader in self.reader_ids
+        )
+
     def wait_ready(self, *, deadline_s: float = 60.0) -> None:
         """See Bed. BedFailed at once when one of them has ended."""
-        for replica in self._cluster:
+        for replica in self._processes.values():
             if not replica.is_running:
                 raise BedFailed(f"{replica.node_id} is down: see {replica.log}")
         try:
             self._cluster.wait_ready(deadline_s=deadline_s)
+            wait_until(self._are_fed, "fed read replicas", deadline_s=deadline_s)
         except AssertionError as error:
             raise BedFailed(str(error)) from error
-        for replica in self._cluster:
+        for replica in self._processes.values():
             if not replica.is_running:
                 raise BedFailed(f"{replica.node_id} has ended: see {replica.log}")
 
@@ -95,12 +114,12 @@ class ProcessBed:
 
     def kill(self, node_id: str) -> None:
         """See Bed."""
-        if self._cluster[node_id].is_running:
-            self._cluster[node_id].kill()
+        if self._processes[node_id].is_running:
+            self._processes[node_id].kill()
 
     def stop(self, node_id: str) -> None:
         """See Bed; a paused one has to go on to end."""
-        replica = self._cluster[node_id]
+        replica = self._processes[node_id]
         if not replica.is_running:
             return
         replica.send(signal.SIGTERM)
@@ -112,13 +131,13 @@ class ProcessBed:
 
     def start(self, node_id: str) -> None:
         """See Bed."""
-        if not self._cluster[node_id].is_running:
+        if not self._processes[node_id].is_running:
             self.starts[node_id] += 1
-            self._cluster[node_id].start()
+            self._processes[node_id].start()
 
     def pause(self, node_id: str) -> None:
         """See Bed."""
-        replica = self._cluster[node_id]
+        replica = self._processes[node_id]
         if replica.is_running:
             replica.send(signal.SIGSTOP)
             stopped = os.WSTOPPED | os.WEXITED | os.WNOWAIT
@@ -126,8 +145,8 @@ class ProcessBed:
 
     def resume(self, node_id: str) -> None:
         """See Bed."""
-        if self._cluster[node_id].is_running:
-            self._cluster[node_id].send(signal.SIGCONT)
+        if self._processes[node_id].is_running:
+            self._processes[node_id].send(signal.SIGCONT)
 
     def starve(self, node_id: str) -> None:
         """See Bed: not here."""
@@ -157,7 +176,7 @@ class ProcessBed:
         self, node_id: str, *, delay_ms: float, jitter_ms: float = 0, loss: float = 0
     ) -> None:
         """See Bed; what is lost comes later, when TCP would send it again."""
-        for other in self.node_ids:
+        for other in self._processes:
             if other != node_id:
                 self._relays.slow(
                     node_id,
@@ -206,7 +225,7 @@ class ProcessBed:
 
     def wipe(self, node_id: str) -> None:
         """See Bed."""
-        replica = self._cluster[node_id]
+        replica = self._processes[node_id]
         if replica.is_running:
             raise BedFailed(f"{node_id} runs: its data cannot be wiped")
         data = Path(replica.settings["SERVICE_REGISTRY_DATA_DIR"])
@@ -233,6 +252,7 @@ def process_bed(
     folder: Path,
     *,
     size: int = 3,
+    readers: int = 0,
     settings: Callable[[str], Mapping[str, str]] = lambda _: {},
     command: tuple[str, ...] = COMMAND,
     headers: Mapping[str, str] | None = None,
@@ -241,10 +261,12 @@ def process_bed(
 
     ``settings(node_id)`` are put over those made here; ``command`` is instead of
     `registry serve`. Data and logs lie in ``folder``. ``headers`` has the bed's token.
+    ``readers`` is the number of read replicas, which have the same settings.
     """
     folder = folder.absolute()  # the replicas' working directory is another
     library = compile_shim(folder)
     node_ids = "abcde"[:size]
+    reader_ids = "rstu"[:readers]
     raft_ports = ReservedPorts()
     listening = {node_id: raft_ports.take() for node_id in node_ids}
     nowhere = raft_ports.take()
@@ -259,17 +281,42 @@ def process_bed(
         return own | dict(settings(node_id))
 
     with (
-        Relays(listening) as relays,
+        Relays(listening, tuple(reader_ids)) as relays,
         process_cluster(
             folder, size=size, with_key=True, settings=made, start=False
         ) as cluster,
     ):
-        for replica in cluster:
+        fed = {n: _reader(n, folder, raft_ports.take(), made(n)) for n in reader_ids}
+        for replica in (*cluster, *fed.values()):
             replica.command = command
             replica.headers = dict(headers or {})
             replica.is_forked = False  # the library is loaded by a new program alone
         try:
+            for reader in fed.values():
+                reader.start()
             cluster.start()
-            yield ProcessBed(cluster, relays, shims)
+            bed = ProcessBed(cluster, relays, shims, fed)
+            if fed:
+                bed.wait_ready()
+            yield bed
         finally:
+            for reader in fed.values():
+                reader.end()
             raft_ports.close()
+
+
+def _reader(
+    node_id: str, folder: Path, port: int, settings: Mapping[str, str]
+) -> ReplicaProcess:
+    key = folder / "read.key"
+    key.write_text(read_keys_text((folder / "raft.key").read_text()))
+    key.chmod(0o600)
+    own = {
+        "SERVICE_REGISTRY_READ_REPLICA": "1",
+        "SERVICE_REGISTRY_NODE_ID": node_id,
+        "SERVICE_REGISTRY_BIND": f"{LOOPBACK}:{port}",
+        "SERVICE_REGISTRY_RAFT_KEY_FILE": str(key),
+        "SERVICE_REGISTRY_LOG_FORMAT": "json",
+    }
+    url, log = f"http://{LOOPBACK}:{port}", folder / f"{node_id}.log"
+    return ReplicaProcess(node_id, url, own | dict(settings), log)

@@ -16,7 +16,7 @@ and return when what they say is so.
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from contextlib import closing, suppress
 from itertools import permutations
 from random import Random
@@ -26,6 +26,7 @@ from weakref import WeakSet
 import uvloop
 
 from bench.launchers.ports import LOOPBACK
+from cluster.members import READER_ID
 from cluster.transport.framing import prefix
 from cluster.transport.reasons import HandshakeFailed
 from cluster.transport.wire import decode_offer
@@ -66,11 +67,13 @@ class Way:
 class Relays:
     """All relays of a cluster, from ``ports``: where each replica listens.
 
-    ``port(a, b)`` is where ``a`` finds ``b``; a context manager.
+    ``port(a, b)`` is where ``a`` finds ``b``; a context manager. ``readers`` dial, and
+    do not listen.
     """
 
-    def __init__(self, ports: Mapping[str, int]) -> None:
+    def __init__(self, ports: Mapping[str, int], readers: Collection[str] = ()) -> None:
         self._ports = dict(ports)
+        self._readers = readers
         self._ways: dict[Pair, Way] = {}
         self._listening: dict[Pair, int] = {}
         self._servers: list[asyncio.Server] = []
@@ -109,6 +112,8 @@ class Relays:
             for peer in self._ports
         }
         peers = ",".join(f"{peer}={LOOPBACK}:{port}" for peer, port in ports.items())
+        if node_id in self._readers:
+            return {"SERVICE_REGISTRY_PEERS": peers}
         return {
             "SERVICE_REGISTRY_PEERS": peers,
             "SERVICE_REGISTRY_RAFT_BIND": f"{LOOPBACK}:{self._ports[node_id]}",
@@ -168,9 +173,9 @@ class Relays:
         asyncio.run_coroutine_threadsafe(work, self._loop).result(CALL_S)
 
     async def _listen(self) -> None:
-        for pair in permutations(self._ports, 2):
+        for pair in permutations((*self._ports, *self._readers), 2):
             self._ways[pair] = Way(" ".join(pair))
-        for pair in self._ways:
+        for pair in (pair for pair in self._ways if pair[1] in self._ports):
             server = await asyncio.start_server(self._taker(pair), LOOPBACK, 0)
             self._servers.append(server)
             self._listening[pair] = server.sockets[0].getsockname()[1]
@@ -217,9 +222,10 @@ class Relays:
 
 def _is_offer_of_another(data: bytes, dialler: str) -> bool:
     try:
-        return decode_offer(data[len(prefix(0)) :]).initiator != dialler
+        initiator = decode_offer(data[len(prefix(0)) :]).initiator
     except HandshakeFailed:
         return False  # Not a link between replicas.
+    return initiator not in (dialler, f"{READER_ID}/{dialler}")
 
 
 async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:

@@ -47,7 +47,7 @@ def _known_everywhere(evidence: Evidence, calls: list[Call]) -> float:
         if call.listed:
             earlier_s = first_s.get(call.replica, math.inf)
             first_s[call.replica] = min(earlier_s, call.returned_s)
-    return max(first_s.get(node_id, math.inf) for node_id in evidence.run.nodes)
+    return max(first_s.get(node_id, math.inf) for node_id in evidence.run.serving)
 
 
 def _failed(evidence: Evidence, calls: Iterable[Call]) -> Iterator[Finding]:

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from tests.programs.chaos.checkers.calls import NOT_THERE, failure, place
 from tests.programs.chaos.checkers.lifetimes import LIVED
-from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence
+from tests.programs.chaos.episodes import FEEDER_STOPS
+from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence, Fault
 from tests.programs.chaos.findings import Finding
 from tests.programs.chaos.spans import Spans, anywhere, headless, touched
 
@@ -50,10 +51,11 @@ def _unwilling(evidence: Evidence) -> Iterator[Finding]:
     """Find what was not done while nothing was wrong anywhere, nor just before.
 
     Plain reads are demanded of any replica that is well, whatever befalls the others:
-    `answers` does that.
+    `answers` does that. The graceful stop of a feeder excuses nothing.
     """
+    faults = Evidence(f for f in evidence.of(Fault) if f.detail != FEEDER_STOPS)
     unrest = Spans(
-        (begin_s, end_s + CALM_S) for begin_s, end_s in anywhere(evidence).merged
+        (begin_s, end_s + CALM_S) for begin_s, end_s in anywhere(faults).merged
     )
     for call in evidence.of(Call):
         if call.outcome == DONE or call.code == NOT_THERE or _kind(call) == PLAIN:
@@ -81,8 +83,9 @@ def _idle(evidence: Evidence) -> Iterator[Finding]:
         return
     done = Counter((c.replica, _kind(c)) for c in evidence.of(Call) if _is_done(c))
     lost = headless(evidence).merged
-    for replica, spans in sorted(touched(evidence).items()):
-        ill = Spans([*spans, *lost])
+    spans_of = touched(evidence)
+    for replica in evidence.run.serving:
+        ill = Spans([*spans_of[replica], *lost])
         well_s = end_s - begin_s - ill.seconds(begin_s, end_s)
         for kind in KINDS:
             count, least = done[replica, kind], int(well_s / EACH_S)

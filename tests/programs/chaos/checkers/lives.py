@@ -33,8 +33,8 @@ def check_lives(evidence: Evidence) -> list[Finding]:
         all_lives = lifetimes(evidence, service)
         calls = [c for c in evidence.of(Call) if c.service == service]
         lists = [c for c in calls if is_answer(c, "list")]
-        seen = seen_to_leave(lists, evidence.run.nodes)
-        indexes = Indexes(lists, evidence.run.nodes)
+        seen = seen_to_leave(lists, evidence.run.serving)
+        indexes = Indexes(lists, evidence.run.serving)
         findings += _missing(all_lives, lists, new_life)
         findings += _disowned(all_lives, calls)
         findings += _lingering(all_lives, lists)

@@ -21,7 +21,7 @@ def check_replicas(evidence: Evidence) -> list[Finding]:
 def _apart(evidence: Evidence) -> Iterator[Finding]:
     """Find replicas that know something else than the first one, or say nothing."""
     endings = evidence.of(Ending)
-    for node_id in sorted(set(evidence.run.nodes) - {e.replica for e in endings}):
+    for node_id in sorted(set(evidence.run.replicas) - {e.replica for e in endings}):
         yield Finding(NAME, 0.0, f"{node_id} did not say what it knows at the end")
     for other in endings[1:]:
         first = endings[0]
@@ -91,7 +91,11 @@ def _went_back(evidence: Evidence) -> Iterator[Finding]:
     for replica, its in sorted(looks.items()):
         for former, look in pairwise(its):
             times = (former.at_s, look.at_s)
-            if look.term < former.term and not new_term.overlaps(replica, *times):
+            # A read replica shows the term of its present feeder.
+            may_fall = replica in evidence.run.readers or new_term.overlaps(
+                replica, *times
+            )
+            if look.term < former.term and not may_fall:
                 text = f"{replica} went back from term {former.term} to {look.term}"
                 yield Finding(NAME, look.at_s, text)
             if look.index < former.index and not new_life.overlaps(replica, *times):

@@ -137,6 +137,7 @@ def _askers(scene: Scene) -> Iterator[Script]:
         yield sessions.read_own_writes(Client(service, scene), n)
     for replica in scene.bed.node_ids:
         yield readers.read_at(Client(f"reader-{replica}", scene), replica)
+    for replica in scene.recorder.evidence.run.replicas:
         yield lookers.look_at(Client(f"looker-{replica}", scene), replica)
     yield keys.use_keys(scene)
     yield readers.read_moving(Client("reader-moving", scene))

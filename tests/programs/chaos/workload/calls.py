@@ -92,6 +92,15 @@ class Asked(Protocol):
         """Return where its HTTP answers."""
 
 
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """Implements ``Asked`` for some replicas of a bed."""
+
+    node_ids: tuple[str, ...]
+    service_host: str
+    url: Callable[[str], str]
+
+
 @dataclass(slots=True)
 class Scene:
     """What all clients of a run share."""
