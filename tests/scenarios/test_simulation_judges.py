@@ -78,8 +78,14 @@ class UnderWrites(Operators):
     def __init__(self) -> None:
         self.voters = ["a"]
         nodes = [
-            _some(node_id="a", lives=1, status=self._leaders_view),
-            _some(node_id="b", lives=1, status=lambda: None, start=lambda: None),
+            _some(node_id="a", lives=1, is_reader=False, status=self._leaders_view),
+            _some(
+                node_id="b",
+                lives=1,
+                is_reader=False,
+                status=lambda: None,
+                start=lambda: None,
+            ),
         ]
         conditions = _some(settle_s=10.0, images=False)
         super().__init__(conditions, nodes, _some(), Random(0), _judge())
@@ -145,3 +151,22 @@ async def test_leader_is_lost_during_the_wait_for_the_first_schema(
     judge.on_status(1, ready)
 
     assert judge.violation is None if is_right else "ready at 12" in judge.violation
+
+
+@virtually
+async def test_read_replica_is_excused_only_as_long_as_its_feeder() -> None:
+    """A paused leader wakes up, takes old acknowledgements for new, and then feeds."""
+    judge = _judge()
+    reader = _view("r", applied_index=171, is_reader=True, contact_age_s=0.0)
+    judge.on_status(1, _view("b", role=Role.LEADER, applied_index=172))
+    judge.on_status(1, replace(reader, feeder="a"))
+    await asyncio.sleep(0.9 * judge.near_s)
+    judge.on_status(1, _view("c", applied_index=171))
+
+    await asyncio.sleep(0.9 * judge.near_s)
+    judge.on_status(1, replace(reader, feeder="c"))
+    assert judge.violation is None
+
+    await asyncio.sleep(0.2 * judge.near_s)
+    judge.on_status(1, replace(reader, feeder="c"))
+    assert "OLD ANSWER: r" in str(judge.violation)

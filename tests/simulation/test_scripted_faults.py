@@ -45,10 +45,13 @@ def restore_globals():
     library.install()
 
 
-def play(script, stage: Stage, seed: int) -> None:
-    """Found a cluster of three, and run the script with the leader as first node."""
-    world = make_world(Seed(seed, "calm", nodes=3), stage)
-    nodes, judge = world.nodes, world.judge
+def play(script, stage: Stage, seed: int, *, readers: int = 0) -> None:
+    """Found a cluster of three, and run the script with the leader as first node.
+
+    The read replicas come last.
+    """
+    world = make_world(Seed(seed, "calm", nodes=3, readers=readers), stage)
+    nodes, judge = [*world.nodes, *world.readers], world.judge
 
     async def story() -> None:
         for node in nodes:
@@ -122,6 +125,37 @@ def test_only_a_removed_member_is_excused_from_the_first_import():
 
     stage = with_duties(make_workload=TokenWorkload, make_replica=TokenReplica)
     play(script, stage, run_seed())
+
+
+def test_a_read_replica_with_an_old_status_names_the_others_as_unanswered():
+    """Otherwise a revocation would seem confirmed by a replica that nobody asked."""
+
+    async def script(world, *nodes):
+        *members, asking, other = nodes
+        for member in members:
+            world.net.cut(member.node_id, asking.node_id)
+        await reach(lambda: not any(m.condition for m in asking.status().members))
+
+        ends_s = asking.now_s() + 0.5
+        answers = await asking.call(lambda own: own.ask("any", b"", deadline_s=ends_s))
+
+        assert answers[other.node_id] is None
+
+    play(script, WORKLOADS["lists"](), run_seed(), readers=2)
+
+
+def test_read_replicas_follow_members_that_move_faster_than_their_names():
+    """As in a rolling update of pods, behind a DNS cache."""
+
+    async def script(world, *nodes):
+        for member in world.nodes[:2]:
+            member.kill("its host is replaced")
+            world.net.move(member.node_id, cached_s=2 * DEADLINE_S)
+            member.start()
+
+            await converge(list(nodes), world.workload, world.judge, within_s=10.0)
+
+    play(script, WORKLOADS["lists"](), run_seed(), readers=1)
 
 
 def test_no_second_disk_is_lost_before_the_first_replica_votes_again():

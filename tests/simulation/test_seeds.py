@@ -103,6 +103,19 @@ def test_seeds_with_seven_replicas(
     expect_no_violation(*seeds_of(workload, 2), "--nodes", "7")
 
 
+@pytest.mark.parametrize(
+    "workload",
+    [
+        pytest.param(name, marks=() if name == "lists" else pytest.mark.before_release)
+        for name in WORKLOADS
+    ],
+)
+def test_seeds_with_read_replicas(workload: str, expect_no_violation: Simulate) -> None:
+    """The judges repeat a policy here: which feeder a read replica chooses."""
+    seeds = f"--start={policy_seed()}", f"--seeds={examples(4)}"
+    expect_no_violation("--workload", workload, *seeds, "--readers", "2")
+
+
 def test_a_restored_cluster_never_begins_without_its_state(
     expect_no_violation: Simulate,
 ) -> None:

@@ -34,6 +34,7 @@ FIRST = {
     "forgets-former-terms": 54,
     "announces-no-import": 3,
     "keeps-grants-after-a-snapshot": 7,
+    "overlooks-late-feeders": 4,
 }
 
 # A part of the violation's text; empty: any violation.
@@ -116,6 +117,16 @@ EXPECTED = {
     "confirms-before-the-sync": "STILL WORKS",
     "confirms-every-token": "NEEDS A LEADER",
     "writes-for-wrong-tokens": "WRONG TOKENS WRITE",
+    "skips-an-entry": "states differ",
+    "repeats-an-entry": "applied twice",
+    "sends-writes-again": "applied twice",
+    "refuses-lost-writes": "refused, but in the log",
+    "answers-before-applying": "answers for",
+    "overlooks-silent-feeders": "OLD ANSWER",
+    "overlooks-late-feeders": "but its leader was at",
+    "reads-without-the-feeder": "not linearizable",
+    "leaves-its-readers": "FAILED WRITE",
+    "asks-no-reader": "STILL WORKS",
 }
 
 

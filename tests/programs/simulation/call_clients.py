@@ -136,7 +136,7 @@ class CallWorkload:
 
     def _passed(self, target: Target):  # type: ignore[no-untyped-def]
         async def ask(replica: CallReplica, deadline_s: float) -> None:
-            if replica.leadership.is_leading:
+            if replica.is_leading:
                 self.ways.call_judge.check_passed(target.key)
                 replica.routing.outliers.passed(stored(replica.catalog, target.key))
 

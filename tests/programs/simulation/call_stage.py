@@ -9,6 +9,7 @@ from registry.node.routing import Routing
 from tests.programs.simulation.call_clients import CallWorkload
 from tests.programs.simulation.call_replica import CallReplica
 from tests.programs.simulation.clients import Caller
+from tests.programs.simulation.duty_replica import kind_of
 from tests.programs.simulation.lease_machine import SimLeaseCatalog
 
 
@@ -34,6 +35,6 @@ class CallStage:
     ) -> CallReplica:
         """Make the replica of one life."""
         assert self._workload is not None
-        return CallReplica(
+        return kind_of(config, CallReplica)(
             config, machine, surroundings, scene=self._workload.ways.scene
         )

@@ -9,13 +9,15 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import replace as with_fields
 from math import inf
 from types import ModuleType
 from typing import Any
 
 from msgspec.structs import replace
 
-from cluster.batcher import Waiter
+from cluster.batcher import AttemptOutcome, Waiter
+from cluster.errors import NoLeader
 from cluster.raft.change_rules import ChangeRules
 from cluster.raft.core import RaftCore
 from cluster.raft.gateway import Gateway
@@ -26,7 +28,14 @@ from cluster.raft.nearness import Nearness
 from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
+from cluster.readers.feed import Feed
+from cluster.readers.forwarding import Forwarding
+from cluster.readers.intake import Intake
+from cluster.readers.messages import Entries, Failure, Written
+from cluster.readers.messages import Status as FeederStatus
+from cluster.readers.reader import Reader
 from cluster.replica import Replica
+from cluster.status import ClusterView
 from cluster.transport.addresses import AddressBook
 from registry.coordination.keys.barriers import SharedBarriers
 from registry.coordination.keys.watches import KeyWatches, Kind
@@ -685,6 +694,112 @@ def _writes_for_wrong_tokens() -> None:
     _replace(ReplicaConsensus, "catch_up", catch_up)
 
 
+def _applies_unchecked(edit: Callable[[list[bytes]], list[bytes]]) -> None:
+    """A read replica compares no CRC, and miscounts a new feeder's first entries."""
+
+    async def apply(self: Intake, message: Entries) -> None:
+        is_first = not self.is_confirmed and message.entries
+        for entry in edit(message.entries) if is_first else message.entries:
+            self._ledger.apply(self._ledger.index + 1, entry)
+        self.is_confirmed = True
+
+    _replace(Intake, "_apply", apply)
+
+
+def _skips_an_entry() -> None:
+    _applies_unchecked(lambda entries: [b"", *entries[1:]])
+
+
+def _repeats_an_entry() -> None:
+    _applies_unchecked(lambda entries: [entries[0], *entries])
+
+
+def _sends_writes_again() -> None:
+    """A write whose feeder has died goes to the next feeder."""
+
+    def lost(self: Forwarding, member: str) -> None:
+        if member == self.holder:
+            self.on_written(
+                Written(self._flight.number, failure=Failure("NoLeader", ""))
+            )
+
+    _replace(Forwarding, "lost", lost)
+
+
+def _refuses_lost_writes() -> None:
+    """The client is told that such a write has failed."""
+
+    def lost(self: Forwarding, member: str) -> None:
+        if member == self.holder:
+            self.batcher.give_up(NoLeader("the feeder is gone"))
+
+    _replace(Forwarding, "lost", lost)
+
+
+def _answers_before_applying() -> None:
+    """A read replica passes the feeder's answer on at once."""
+
+    def applied(self: Forwarding) -> None:
+        if (flight := self._flight) and flight.result:
+            self._flight = None
+            flight.answer(AttemptOutcome.DONE, flight.result)
+
+    _replace(Forwarding, "applied", applied)
+
+
+def _overlooks_silent_feeders() -> None:
+    """A read replica repeats the age that its feeder has told last."""
+
+    def status(self: Reader) -> ClusterView:
+        view, source = right(self), self._told_by
+        if source is None or not view.caught_up:
+            return view
+        told = source.view
+        return with_fields(view, contact_age_s=told.contact_age_s, lag_s=told.lag_s)
+
+    right = Reader.status
+    _replace(Reader, "status", status)
+
+
+def _overlooks_late_feeders() -> None:
+    """A feeder that answers is taken for current."""
+
+    def note(self: Intake, status: FeederStatus) -> None:
+        view = with_fields(status.view, contact_age_s=0.0)
+        right(self, FeederStatus(status.sent_s, view, 0.0))
+
+    right = Intake.note
+    _replace(Intake, "note", note)
+
+
+def _reads_without_the_feeder() -> None:
+    """A read replica takes its own index for the newest."""
+    _replace(Reader, "catch_up", lambda own, **_: asyncio.sleep(0, own.applied_index))
+
+
+def _leaves_its_readers() -> None:
+    """A feeder stops without waiting for its read replicas to move."""
+    _replace(Feed, "is_needed", property(lambda _: False))
+
+
+def _asks_no_reader() -> None:
+    """A removal counts as confirmed once the members have it."""
+    _replace(Feed, "names", lambda _: ())
+
+
+# These run with read replicas.
+FEED_MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
+    "skips-an-entry": (_skips_an_entry, "lists"),
+    "repeats-an-entry": (_repeats_an_entry, "lists"),
+    "sends-writes-again": (_sends_writes_again, "lists"),
+    "refuses-lost-writes": (_refuses_lost_writes, "lists"),
+    "answers-before-applying": (_answers_before_applying, "lists"),
+    "overlooks-silent-feeders": (_overlooks_silent_feeders, "lists"),
+    "overlooks-late-feeders": (_overlooks_late_feeders, "lists"),
+    "reads-without-the-feeder": (_reads_without_the_feeder, "lists"),
+    "leaves-its-readers": (_leaves_its_readers, "lists"),
+    "asks-no-reader": (_asks_no_reader, "tokens"),
+}
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "holds-late-heartbeats": (_holds_late_heartbeats, "leases"),
     "forgets-renewals": (_forgets_renewals, "leases"),
@@ -764,6 +879,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "confirms-before-the-sync": (_confirms_before_the_sync, "tokens"),
     "confirms-every-token": (_confirms_every_token, "tokens"),
     "writes-for-wrong-tokens": (_writes_for_wrong_tokens, "tokens"),
+    **FEED_MISTAKES,
 }
 
 
@@ -777,10 +893,13 @@ def main(arguments: list[str]) -> int:
     make, workload = MISTAKES[name]
     make()
     nodes = 5 if workload == "members" else 3
+    readers = 2 if name in FEED_MISTAKES else 0
     first = int(arguments[2]) if len(arguments) > 2 else 0
     wanted = arguments[3] if len(arguments) > 3 else ""
     for number in range(first, first + seeds):
-        seed = Seed(number, seconds=SECONDS, nodes=nodes, workload=workload)
+        seed = Seed(
+            number, seconds=SECONDS, nodes=nodes, workload=workload, readers=readers
+        )
         violation = run_seed(seed).violation
         sys.stdout.write(f"seed {number}: {violation or 'nothing found'}\n")
         if violation is not None and wanted in str(violation):

@@ -88,6 +88,10 @@ class Caller:
         self.judge = judge
         self.net = net
         self.nodes = nodes
+        self.members = [node for node in nodes if not node.is_reader]
+        self.readers = [node for node in nodes if node.is_reader]
+        # True while no call may fail by a short deadline.
+        self.is_patient = False
         self._sim = sim
         self.conditions = conditions
 
@@ -251,4 +255,6 @@ class Caller:
             return error
 
     def _wait_s(self) -> float:
+        if self.is_patient:
+            return self.conditions.settle_s
         return self.random.choice((0.3, 1.0, 3.0))

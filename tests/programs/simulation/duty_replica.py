@@ -7,11 +7,13 @@ to the services and the wall clock are simulated.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import cache
 from random import Random
 
 from bench.fakes.context import replica_context
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
+from cluster.readers.reader import Reader
 from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine, Withdrawn
 from registry.discovery.reads import Discovery
@@ -40,6 +42,7 @@ from tests.programs.simulation.told_judge import ToldJudge
 from tests.programs.simulation.watch_truth import TruthEar, WatchTruth
 from tests.programs.simulation.watched_machine import inner_of
 from tests.support.simulation.network import SimNetwork
+from tests.support.simulation.node import is_of_reader
 
 SETTINGS = CheckSettings(
     interval_s=2.0, timeout_s=0.5, failures=2, successes=1, deregister_after_s=15.0
@@ -223,8 +226,18 @@ class Scene:
     tasks: tuple[Callable[["DutyReplica"], Awaitable[None]], ...] = ()
 
 
-class DutyReplica(Replica):
-    """A replica with its duties, as one life of a simulated node has it."""
+def kind_of(config: ClusterConfig, *parts: type) -> type:
+    """Return the class of a member or of a read replica, with ``parts`` mixed in."""
+    return _mixed(*parts, Reader if is_of_reader(config) else Replica)
+
+
+@cache
+def _mixed(*bases: type) -> type:
+    return type(bases[0].__name__, bases, {})
+
+
+class DutyReplica:
+    """The duties of one life of a simulated node. ``kind_of`` adds the replica."""
 
     def __init__(
         self,
@@ -302,8 +315,13 @@ class DutyReplica(Replica):
             self._fatal(f"what goes on beside the log failed: {error!r}")
         self._fatal("what goes on beside the log ended")
 
+    @property
+    def is_leading(self) -> bool:
+        """True while it runs the leader's duties."""
+        return isinstance(self, Replica) and self.leadership.is_leading
+
     def _leads_term(self) -> int | None:
-        return self.status().term if self.leadership.is_leading else None
+        return self.status().term if self.is_leading else None
 
     async def heartbeat(self, service_id: ServiceId, *, deadline_s: float) -> Code:
         """Take one heartbeat, as the registrar does; return the item's code."""

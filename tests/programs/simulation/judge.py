@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.config import Timing
+from cluster.readers.reader import START_OVER
 from cluster.state_machine import Applied
 from cluster.status import ClusterView, Role
 from cluster.upgrade import NONE_YET
@@ -56,6 +57,8 @@ class Judge:
         self.highest_acknowledged = 0
         # Replicas that an operator tried to remove: they may learn of it, and end.
         self.leaving: set[str] = set()
+        # The read replicas, and whether each may hold a history that is gone.
+        self.readers: dict[str, bool] = {}
         self.removals = Removals(self.violated)
         # What some replica has shown that all members agreed on.
         self.newest_schema = FIRST
@@ -83,6 +86,8 @@ class Judge:
         self._seen: dict[str, tuple[int, ClusterView]] = {}
         # By host: the highest index that it has shown since its disk was empty.
         self._shown: dict[str, int] = {}
+        # By read replica: its feeder, and whether that one leads.
+        self._feeders: dict[str, tuple[str, bool]] = {}
         self._schema_spans: dict[int, tuple[int, int]] = {}
         self._digest = hashlib.sha256()
 
@@ -105,9 +110,19 @@ class Judge:
         """
         self.first_index, self.newest_schema = first_index, schema
         self.is_final = True
+        self.outdate_readers()
         for known in (self._leaders, self._leader_indexes, self._terms, self._voters):
             known.clear()
         self._schema_spans.clear()
+
+    def on_new_reader(self, node_id: str) -> None:
+        """A read replica starts. It has no disk, so it cannot know what it showed."""
+        self.readers[node_id] = False
+        self.on_wiped(node_id)
+
+    def outdate_readers(self) -> None:
+        """The members have lost their history: the read replicas may start over."""
+        self.readers = dict.fromkeys(self.readers, True)
 
     # -- the watcher of nodes
 
@@ -127,6 +142,8 @@ class Judge:
         """A replica ended itself: it may if all others have left its version behind."""
         if schema < self.newest_schema and UPGRADE_FIRST in reason:
             self.counts["old versions stopped"] += 1
+        elif self.readers.get(node_id) and reason.startswith(START_OVER):
+            self.counts["read replicas that started over"] += 1
         elif node_id in self.leaving and "was removed from the cluster" in reason:
             self.counts["removed ones ended"] += 1
             if self._voters and node_id in self._voters[max(self._voters)]:
@@ -151,7 +168,7 @@ class Judge:
         """A replica applied a command: all agree, and no command comes twice."""
         self.trace(b"%s %d " % (node_id.encode(), position) + command)
         self.counts["applications"] += 1
-        if position >> 8 <= self.first_index > 1:
+        if position >> 8 <= self.first_index > 1 and not self.readers.get(node_id):
             self.violated(f"{node_id} applies {place(position)}: without the beginning")
         known = self.log.get(position)
         if known is None:
@@ -201,6 +218,8 @@ class Judge:
         self._check_members(status)
         if before is not None:
             self._check_progress(before, status)
+        if status.is_reader:
+            self._count_feeders(status)
         if status.caught_up and (before is None or not before.caught_up):
             self._check_former_lives(status)
             self._check_near(status)
@@ -210,6 +229,13 @@ class Judge:
             indexes = self._leader_indexes.setdefault(status.term, [])
             indexes.append((self.timeline.now_s(), status.applied_index))
         self._shown[name] = max(self._shown.get(name, 0), status.applied_index)
+
+    def _count_feeders(self, now: ClusterView) -> None:
+        fed = now.feeder, now.feeder == now.leader
+        former = self._feeders.get(now.node_id)
+        self._feeders[now.node_id] = fed
+        if now.feeder and former == (now.feeder, False) != fed:
+            self.counts["feeders that became leader"] += 1
 
     def _check_leadership(self, before: ClusterView | None, now: ClusterView) -> None:
         if before is not None and (before.role, before.term) == (now.role, now.term):
@@ -249,10 +275,11 @@ class Judge:
         """A replica that becomes ready has what its leader had a moment ago (I10).
 
         In a new cluster it catches up, and then waits for the first schema. If it loses
-        its leader meanwhile, it may be as old as its answers say.
+        its leader meanwhile, it may be as old as its answers say. So may a read
+        replica, which becomes ready with a feeder that has no leader.
         """
         ago_s = self.near_s
-        if now.written_schema == NONE_YET:
+        if now.written_schema == NONE_YET or now.is_reader:
             ago_s = max(ago_s, (answer_age_ms(now) or 0) / 1000)
         index = self._leader_index(now.term, ago_s=ago_s)
         if self.compares_lives and now.applied_index < index:
@@ -264,13 +291,17 @@ class Judge:
     def _check_age(self, now: ClusterView) -> None:
         """An answer is no older than it says; without an age, it is near (I10).
 
-        A former leader may have been believed until the replica learned the term.
+        A former leader may have been believed until the replica learned the term. A
+        read replica takes over its feeder's belief.
         """
         now_s = self.timeline.now_s()
         term, since_s = self._terms.get(now.node_id, (0, now_s))
         if term != now.term:
             self._terms[now.node_id] = now.term, now_s
             return
+        if now.feeder in self._terms:
+            since_s = max(since_s, self._terms[now.feeder][1])
+            self._terms[now.node_id] = term, since_s
         age_ms = answer_age_ms(now)
         age_s = max(self.near_s, (age_ms or 0) / 1000)
         if now.lag_s:
@@ -325,9 +356,10 @@ class Judge:
                 f"{now.node_id} goes back from {before.applied_index} to "
                 f"{now.applied_index}"
             )
-        if before.caught_up and not now.caught_up:
+        if before.caught_up and not (now.caught_up or (now.is_reader and now.stopping)):
             self.violated(f"{now.node_id} is no longer caught up")
-        if now.term < before.term:
+        # A read replica shows the term of its present feeder.
+        if now.term < before.term and not now.is_reader:
             self.violated(f"{now.node_id} goes back to term {now.term}")
 
     # -- clients

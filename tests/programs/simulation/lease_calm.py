@@ -100,7 +100,7 @@ class Calm:
         if len(self._nodes) == 1 or self._random.random() < 0.5:
             return
         for node in self._nodes:
-            if replica_of(node).leadership.is_leading:
+            if replica_of(node).is_leading:
                 self._judge.say(f"{node.node_id}, which leads, is blind")
                 self._workload.caller.net.blind(node.node_id)
                 self._is_blind = True

@@ -69,7 +69,7 @@ class LeaseWorkload:
         self.caller = caller
         judge = caller.judge
         self.lease_judge = make_judge(judge, caller.now_s)
-        self.lease_judge.replicas = len(caller.nodes)
+        self.lease_judge.replicas = len(caller.members)
         self._slow_s = 4 * caller.conditions.throttled_s
         self.lease_judge.able_gap_s += 2 * caller.conditions.throttled_s
         self._is_calm = asyncio.Event()

@@ -7,7 +7,7 @@ from cluster.ports import Surroundings
 from cluster.state_machine import StateMachine
 from registry.node.leader_duties import Duties
 from tests.programs.simulation.clients import Caller
-from tests.programs.simulation.duty_replica import DutyReplica
+from tests.programs.simulation.duty_replica import DutyReplica, kind_of
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_machine import SimLeaseCatalog
 
@@ -43,7 +43,7 @@ class LeaseStage:
     ) -> DutyReplica:
         """Make the replica of one life."""
         assert self._workload is not None
-        return self._make_replica(
+        return kind_of(config, self._make_replica)(
             config,
             machine,
             surroundings,

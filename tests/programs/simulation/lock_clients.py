@@ -334,13 +334,18 @@ class LockWorkload(LeaseWorkload):
         self._counts[f"locks:restores:{backup.kind}"] += 1
         wall_ms = T0_MS + int(caller.now_s() * 1000)
         machine = SimLocksCatalog(self.lease_judge)
-        backup.restore(caller.nodes, machine, wall_ms, self._random, judge)
+        backup.restore(caller.members, machine, wall_ms, self._random, judge)
         self._expiries.clear()
         self._judge.restored()
         self.scene = replace(self.scene, truth=WatchTruth(judge), told=ToldJudge(judge))
-        for node in caller.nodes:
+        for node in caller.members:
             delay_s = self._random.uniform(0.0, 0.3)
             asyncio.get_running_loop().call_later(delay_s, node.start)
+        for node in caller.readers:
+            # It would load the new cluster's state, but report to the former scene.
+            if node.up and not (node.replica and node.replica.applied_index):
+                node.kill("it has no state yet")
+                node.start()
         self._go_on(self._finalize())
 
     async def _finalize(self) -> None:

@@ -9,6 +9,9 @@ What is promised then depends on that rest:
   was acknowledged before. The others keep what they have acknowledged since.
 
 If the others did not go on, all are one cluster in the end, which has lost nothing.
+
+Read replicas may follow either history, but never mix them. In the end, they have the
+one that was chosen.
 """
 
 import asyncio
@@ -54,7 +57,8 @@ class LostMajority:
         clients: Clients,
         make_clients: Callable[[str, Judge], Clients],
     ) -> None:
-        self._nodes = nodes
+        self._nodes = [node for node in nodes if not node.is_reader]
+        self._readers = [node for node in nodes if node.is_reader]
         self._net = net
         self._album = album
         self._random = random
@@ -88,6 +92,9 @@ class LostMajority:
                 return
             self._send_the_rest_away()
         later = self._judge.successor()
+        self._judge.outdate_readers()
+        for node in self._readers:  # Its next life may follow either history.
+            self._judges[node.node_id] = Judge(Timeline(lambda: 0.0), lambda: None)
         for node in self._restored:
             self._judges[node.node_id] = later
             node.start()
@@ -109,6 +116,13 @@ class LostMajority:
             check_end(self._restored, clients[1], later)
             await self._choose_the_second(clients[1], later)
         check_end(self._nodes, clients[1], later)
+        if self._readers:
+            await self._check_readers(clients[1], later)
+
+    async def _check_readers(self, workload: Workload, later: Judge) -> None:
+        nodes = [*self._nodes, *self._readers]
+        await converge(nodes, workload, later, within_s=self._settle_s)
+        check_end(nodes, workload, later)
 
     @staticmethod
     async def _call(clients: Clients, lasts_s: float) -> None:

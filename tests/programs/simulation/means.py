@@ -36,7 +36,8 @@ class Means:
         judge: Judge,
     ) -> None:
         self._conditions = conditions
-        self._nodes = nodes
+        self._nodes = [node for node in nodes if not node.is_reader]
+        self._readers = [node for node in nodes if node.is_reader]
         self._net = net
         self._random = random
         self._judge = judge
@@ -48,7 +49,7 @@ class Means:
         # and in which of its lives, and when, each was seen to hold that again.
         self._recovered: dict[str, tuple[int, float]] = {}
         self.album = (
-            Album(nodes, conditions.timing, Random(random.getrandbits(64)))
+            Album(self._nodes, conditions.timing, Random(random.getrandbits(64)))
             if conditions.images
             else None
         )
@@ -175,6 +176,12 @@ class Means:
             return False
         node.pause()
         self._later(self._random.uniform(*self._conditions.pause_s), node.resume)
+        return True
+
+    def _congest(self, node: SimNode) -> bool:
+        self._judge.say(f"the way to {node.node_id} is congested")
+        self._net.congest(node.node_id)
+        self._later(self._random.uniform(2.0, 12.0), self._net.relieve, node.node_id)
         return True
 
     def _make_room(self, node: SimNode) -> None:

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from tests.programs.simulation.means import PLENTY_BYTES, PLENTY_INODES
 from tests.programs.simulation.member_traps import MemberTraps
+from tests.programs.simulation.readers import ReaderFaults
 from tests.programs.simulation.traps import Traps
 from tests.programs.simulation.upgrades import Upgrades
 from tests.programs.simulation.versions import NEW
@@ -21,7 +22,7 @@ SMALL_DISK_BYTES = 24 * 1024
 LOSSES = ("wipe", "wipe", "two_go_back", "voting_stranger", "forgetful_ally")
 
 
-class Nemesis(Traps, Upgrades, MemberTraps):
+class Nemesis(Traps, Upgrades, MemberTraps, ReaderFaults):
     """Draws one fault after the other until ``ends_s``."""
 
     async def run(self, *, ends_s: float) -> None:
@@ -62,7 +63,7 @@ class Nemesis(Traps, Upgrades, MemberTraps):
         self._judge.say("everything is healed")
         self._active = False
         self._net.heal_all()
-        for node in self._nodes:
+        for node in (*self._nodes, *self._readers):
             node.crash_in = node.disk_fails_in = None
             node.files.free, node.files.inodes = PLENTY_BYTES, PLENTY_INODES
             node.resume()
@@ -234,11 +235,7 @@ class Nemesis(Traps, Upgrades, MemberTraps):
 
     def congest(self) -> bool:
         """Let one node get all frames, but later and later."""
-        node_id = self._some().node_id
-        self._judge.say(f"the way to {node_id} is congested")
-        self._net.congest(node_id)
-        self._later(self._random.uniform(2.0, 12.0), self._net.relieve, node_id)
-        return True
+        return self._congest(self._some())
 
     def blind(self) -> bool:
         """Cut one node's way to the services: never that of a majority."""

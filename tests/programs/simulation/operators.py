@@ -127,7 +127,8 @@ class Operators(Means):
 
     def _members_but(self, node: SimNode) -> list[SimNode]:
         """Return the replicas to ask: others that have the catalog, or had it."""
-        known = [(other, other.status()) for other in self._nodes if other is not node]
+        others = [one for one in (*self._nodes, *self._readers) if one is not node]
+        known = [(other, other.status()) for other in others]
         return [other for other, view in known if view is not None and view.caught_up]
 
     async def _outside_once_settled(self) -> list[SimNode]:

@@ -177,6 +177,8 @@ class Conditions:
     # See `Profile`.
     multipliers: tuple[int, ...] = field(default=(1,), repr=False)
     slow_share: float = field(default=1.0, repr=False)
+    # How many read replicas there are, beside ``nodes``.
+    readers: int = field(default=0, repr=False)
 
     @property
     def throttled_s(self) -> float:
@@ -381,6 +383,18 @@ def draw_for_images(
         timing=replace(drawn.timing, marks_written_s=random.choice((0.5, 0.5, 3.0))),
         majority=random.choice(tuple(Majority)),
     )
+
+
+def with_readers(drawn: Conditions, readers: int) -> Conditions:
+    """Add read replicas.
+
+    A read replica's batch waits for its feeder's batch. With tiny entries, it could not
+    take its clients' writes.
+    """
+    if not readers:
+        return drawn
+    limits = replace(drawn.limits, entry_commands=max(16, drawn.limits.entry_commands))
+    return replace(drawn, readers=readers, limits=limits)
 
 
 def _with_changes(drawn: Conditions, *, founders: int) -> Conditions:

@@ -35,7 +35,14 @@ def main(arguments: list[str]) -> int:
 
 def _run_workload(asked: argparse.Namespace) -> int:
     seeds = [
-        Seed(number, asked.profile, asked.nodes, asked.seconds, asked.workload)
+        Seed(
+            number,
+            asked.profile,
+            asked.nodes,
+            asked.seconds,
+            asked.workload,
+            asked.readers,
+        )
         for number in range(asked.start, asked.start + asked.seeds)
     ]
     began_s = time.monotonic()
@@ -65,6 +72,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     add("--seeds", type=int, default=20, help="how many (default 20)")
     add("--start", type=int, default=0, help="the first one")
     add("--nodes", type=int, choices=(1, 3, 5, 7), help="default: drawn, up to 5")
+    add("--readers", type=int, default=0, choices=range(9), help="read replicas")
     add("--jobs", type=int, default=1, help="processes")
     add("--seconds", type=float, default=SECONDS, help="of faults, in virtual time")
     add("--profile", default="mixed", choices=("mixed", *PROFILES))
@@ -76,6 +84,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
 
 def _show_failure(result: Result, asked: argparse.Namespace) -> None:
     nodes = f" --nodes {asked.nodes}" if asked.nodes else ""
+    nodes += f" --readers {asked.readers}" if asked.readers else ""
     print(f"\nseed {result.seed} ({result.profile}, {result.nodes} nodes):")
     print("\n".join(f"  {line}" for line in result.timeline))
     print(f"  {result.violation}")

@@ -12,7 +12,6 @@ from random import Random
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.raft import library
-from cluster.replica import Replica
 from cluster.state_machine import StateMachine
 from registry.node.leader_duties import Duties
 from registry.state.catalog.commands import SCHEMA
@@ -20,6 +19,7 @@ from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalog
 from tests.programs.simulation.check_clients import CheckWorkload
 from tests.programs.simulation.clients import MakeMachine, MakeWorkload
+from tests.programs.simulation.duty_replica import kind_of
 from tests.programs.simulation.instance_clients import InstanceWorkload
 from tests.programs.simulation.key_clients import KeyWorkload, draw_for_keys
 from tests.programs.simulation.key_replica import KeyReplica, SimKeysCatalog
@@ -46,6 +46,7 @@ from tests.programs.simulation.profiles import (
     draw_for_moving,
     draw_for_outages,
     draw_for_syncs,
+    with_readers,
 )
 from tests.programs.simulation.services import draw_lenient
 from tests.programs.simulation.sync_clients import SyncWorkload
@@ -73,7 +74,7 @@ class Stage:
 def _replica(
     config: ClusterConfig, machine: StateMachine, surroundings: Surroundings
 ) -> ReplicaPort:
-    return Replica(config, machine, surroundings)
+    return kind_of(config)(config, machine, surroundings)
 
 
 def _uneven_duties(context, prober, settings) -> Duties:
@@ -220,6 +221,7 @@ class Seed:
     nodes: int | None = None
     seconds: float = SECONDS
     workload: str = "lists"
+    readers: int = 0
 
 
 def run_seed(seed: Seed, *, echo: Callable[[str], None] | None = None) -> Result:
@@ -236,9 +238,11 @@ def make_world(
     conditions = stage.draw(
         seed.profile, random, nodes=seed.nodes, seconds=seed.seconds
     )
+    if seed.readers and conditions.nodes == 1:  # A cluster of one has no Raft port.
+        conditions = stage.draw(seed.profile, random, nodes=3, seconds=seed.seconds)
     world = World(
         seed.number,
-        conditions,
+        with_readers(conditions, seed.readers),
         stage.replica,
         stage.machine,
         stage.workload,

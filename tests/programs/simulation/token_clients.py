@@ -8,6 +8,7 @@ It also looks into the replicas, and demands more:
    known tokens read.
 3. Wrong tokens make no replica propose anything, with or without a majority.
 4. Once a fast network is healed, a new token works everywhere without a second try.
+5. A confirmation covers each connected read replica, unless it names that one.
 """
 
 import asyncio
@@ -26,7 +27,7 @@ from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.lease_calm import replica_of
 from tests.programs.simulation.lease_clients import WALL_STEPS_S, LeaseWorkload
 from tests.programs.simulation.profiles import Conditions, Majority
-from tests.programs.simulation.token_replica import TokenReplica, entry_of
+from tests.programs.simulation.token_replica import CONNECTED, TokenReplica, entry_of
 from tests.programs.tokens.clients import Order, TokenClients
 from tests.programs.tokens.judge import OPS, Answer, Op, Result, Token, TokenJudge
 from tests.support.simulation.host import NodeDown
@@ -68,6 +69,8 @@ class TokenWorkload(LeaseWorkload):
         self._ends_s = 0.0
         # The hosts that were no members at some time.
         self._outsiders: set[str] = set()
+        # By read replica: its life and the newest index, when it last confirmed.
+        self._confirmed: dict[str, tuple[int, int]] = {}
         # The share of the removals after which a replica loses its power.
         self._trapped = self._random.choice((0.0, 0.1, 0.4))
         if has_wrong_clocks := self._random.random() < 0.2:
@@ -126,19 +129,27 @@ class TokenWorkload(LeaseWorkload):
                 return None
             finally:
                 for view in (before, own.status()):
-                    ids = {member.node_id for member in view.members}
+                    ids = {one.node_id for one in (*view.members, *view.readers)}
                     self._outsiders |= self._nodes.keys() - ids
             # The answer says nothing about hosts that are no members.
             members = before.members if own.status().epoch == before.epoch else ()
-            return [m.node_id for m in members if m.node_id not in unconfirmed]
+            told = (*(one.node_id for one in members), *CONNECTED.get())
+            return [node_id for node_id in told if node_id not in unconfirmed]
 
         victim = self._random.choice(self.caller.nodes)
         is_trap = order.verb == "remove" and self._random.random() < self._trapped
         if is_trap and self._random.random() < 0.3:
             victim.stall_disk(0.5)
+        lives = {node: node.lives for node in self.caller.readers}
         done = await self._call(replica, inside)
         if done is not None:
             self._judge.say(f"{order.verb} {order.token.name}: confirmed by {done}")
+            for node in self.caller.readers:
+                if node.node_id in done:
+                    self._confirmed[node.node_id] = (
+                        lives[node],
+                        self._judge.highest_acknowledged,
+                    )
             if is_trap:
                 self._go_on(self._restart(victim, order.token))
         return done
@@ -162,6 +173,8 @@ class TokenWorkload(LeaseWorkload):
 
         async def inside(own: TokenReplica) -> Answer | None:
             is_starting = not own.glance().caught_up
+            life, index = self._confirmed.get(replica, (0, 0))
+            is_behind = node.lives != life and own.applied_index < index
             is_first_disk = node.files in self._first_disks
             stored = own.catalog.tokens.by_identity.get(identity)
             is_known = is_first_disk and stored and not stored.expires_ms
@@ -179,6 +192,9 @@ class TokenWorkload(LeaseWorkload):
             # Only its peers can tell a replica that its disk is an old image.
             may_be_image = self.caller.conditions.images and not is_first_disk
             if may_be_image and stored and is_starting and op != "write":
+                return None
+            # A new life of a read replica may begin with a member that did not confirm.
+            if is_behind and not is_starting:
                 return None
             # The first import or certificate waits only for the members.
             is_told = UNMARKED_ANNOUNCED in own.catalog.tokens.marks

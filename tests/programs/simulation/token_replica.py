@@ -1,5 +1,7 @@
 """A simulated replica that admits clients and manages tokens. Only HTTP is left out."""
 
+from collections.abc import Sequence
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
@@ -17,6 +19,8 @@ from tests.programs.tokens.clients import ADMIN, FILE, Order
 from tests.programs.tokens.judge import Op, Result, Token
 
 BY = Author(lambda: ADMIN, within_s=2.0)
+# The read replicas that were connected when this task last asked for confirmations.
+CONNECTED: ContextVar[Sequence[str]] = ContextVar("connected", default=())
 
 
 def entry_of(token: Token, **rights: Any) -> TokenEntry:
@@ -36,15 +40,24 @@ class TokenReplica(DutyReplica):
         self._admission = Admission(self._gate, context, consensus)
         self._manager = TokenManager(context, self._gate, consensus, consensus)
 
+    async def ask(self, *question: Any, deadline_s: float) -> dict[str, bytes | None]:
+        """Note the read replicas that are connected at this moment."""
+        CONNECTED.set([one.node_id for one in self.status().readers])
+        return await super().ask(*question, deadline_s=deadline_s)
+
     @property
     def is_synced(self) -> bool:
         """True if its disk has all that it has applied."""
+        if self.status().is_reader:
+            return False
         return self._running().journal.durable_index >= self.applied_index
 
     @property
     def waits_with_whole_log(self) -> bool:
         """True if it has applied its log as a member, and has heard no leader yet."""
         view = self.status()
+        if view.is_reader:
+            return False
         is_member = self._running().eligibility.may_vote()
         is_applied = view.applied_index == view.last_index
         return is_member and is_applied and view.contact_age_s is None

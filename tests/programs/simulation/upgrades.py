@@ -65,7 +65,7 @@ class Upgrades(Means):
         return True
 
     async def _try_to_finalize(self) -> None:
-        await is_finalized(self._some())
+        await is_finalized(self._random.choice([*self._nodes, *self._readers]))
 
     def old_version(self) -> bool:
         """Start one in the version that all have left behind, and mend that later."""

@@ -28,7 +28,7 @@ async def converge(
     """Wait until all replicas agree and each takes a write, or call it a violation.
 
     Each is connected with every other one by then, also followers, of which one may
-    lead next.
+    lead next. Each member lists all read replicas, and a follower feeds these.
 
     They also agree on ``schema`` at least, as soon as all replicas understand it. If
     they are not ``at_rest``, writes go on and each may be at another one of them.
@@ -84,13 +84,19 @@ def describe(status: ClusterView | None) -> str:
         f"{status.role} of term {status.term}, leader {status.leader}, applied "
         f"{status.applied_index}, committed {status.commit_index}, log to "
         f"{status.last_index}, caught up: {status.caught_up} {status.waiting_for} "
-        f"{' '.join(status.degraded)}"
+        f"{' '.join(status.degraded)}" + f" feeder: {status.feeder}" * status.is_reader
     )
 
 
 def _know(nodes: list[SimNode], schema: int) -> bool:
     replicas = [node.replica for node in nodes]
     return all(r is not None and r.schema >= schema for r in replicas)
+
+
+def _is_fed(reader: ClusterView, views: list[ClusterView]) -> bool:
+    return reader.feeder not in ("", reader.leader) and all(
+        any(one.node_id == reader.node_id for one in view.readers) for view in views
+    )
 
 
 def _agree(
@@ -102,6 +108,7 @@ def _agree(
         and [view.role for view in known].count(Role.LEADER) == 1
         and len({(view.term, view.leader) for view in known}) == 1
         and all(member.connected for view in known for member in view.members)
+        and all(_is_fed(view, known) for view in known if view.is_reader)
         and not (at_rest and len({view.applied_index for view in known}) > 1)
         and (
             may_sync

@@ -42,7 +42,7 @@ class WatchedMachine(OneByOne):
         self.schema = schema
         self.position = 0
         self._node_id = node_id
-        self._judge = judge
+        self.judge = judge
         self._fingerprint = b""
         self._copy = CatalogCopy(inner) if isinstance(inner, CatalogMachine) else None
 
@@ -75,7 +75,7 @@ class WatchedMachine(OneByOne):
 
     def _begin(self, position: int, command: bytes) -> None:
         if position <= self.position:
-            self._judge.violated(
+            self.judge.violated(
                 f"{self._node_id} applies {place(position)} after "
                 f"{place(self.position)}"
             )
@@ -84,13 +84,13 @@ class WatchedMachine(OneByOne):
         self._fingerprint = hashlib.blake2b(seed, digest_size=16).digest()
 
     def _told(self, position: int, command: bytes, outcome: bytes | None) -> None:
-        self._judge.on_apply(self._node_id, position, command, outcome)
-        self._judge.on_state(self._node_id, position, self._fingerprint)
+        self.judge.on_apply(self._node_id, position, command, outcome)
+        self.judge.on_state(self._node_id, position, self._fingerprint)
 
     def applied(self, index: int) -> None:
         """Pass on; an index is never published before its commands are applied."""
         if index < self.position >> 8:
-            self._judge.violated(
+            self.judge.violated(
                 f"{self._node_id} publishes {index} when at {place(self.position)}"
             )
         self.inner.applied(index)
@@ -98,20 +98,20 @@ class WatchedMachine(OneByOne):
 
     def _compare_copy(self, after: str) -> None:
         if self._copy is not None and (missed := self._copy.missed()):
-            self._judge.violated(
+            self.judge.violated(
                 f"after {after}, the listeners of {self._node_id} have missed {missed}"
             )
 
     def agreed(self, schema: int) -> None:
         """Pass on. The first replica to learn of a schema has read it in the log."""
-        self._judge.agreed_after.setdefault(schema, self.position)
+        self.judge.agreed_after.setdefault(schema, self.position)
         self.inner.agreed(schema)
 
     def snapshot(self) -> Iterable[bytes]:
         """Put position and fingerprint before the chunks of the machine."""
         head = msgspec.msgpack.encode((self.position, self._fingerprint))
         chunks = self.inner.snapshot()
-        self._judge.counts["snapshots"] += 1
+        self.judge.counts["snapshots"] += 1
         self._compare_content()
 
         def all_chunks() -> Iterator[bytes]:
@@ -126,22 +126,22 @@ class WatchedMachine(OneByOne):
             next(chunks), type=tuple[int, bytes]
         )
         yield from self.inner.restore(chunks)
-        self._judge.counts["restores"] += 1
+        self.judge.counts["restores"] += 1
         self._compare_copy("a snapshot")
         if position < self.position:
-            self._judge.violated(
+            self.judge.violated(
                 f"{self._node_id} goes back from {place(self.position)} to "
                 f"{place(position)} by a snapshot"
             )
         self.position, self._fingerprint = position, fingerprint
         if position:
-            self._judge.on_state(self._node_id, position, fingerprint)
+            self.judge.on_state(self._node_id, position, fingerprint)
         self._compare_content()
 
     def _compare_content(self) -> None:
         inner = self.inner
         has_locks = isinstance(inner, ReplicatedCatalog) and inner.catalog.rules.keys
-        self._judge.on_content(
+        self.judge.on_content(
             self._node_id, self.position, inner.content(), has_locks=has_locks
         )
 

@@ -11,6 +11,7 @@ from random import Random
 from typing import Any
 
 from cluster.config import ClusterConfig
+from cluster.members import is_reader
 from cluster.status import Glance
 from tests.programs.simulation.clients import (
     Caller,
@@ -22,6 +23,7 @@ from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.majorities import LostMajority
 from tests.programs.simulation.nemesis import Nemesis
 from tests.programs.simulation.profiles import FAST_DISK, Conditions, Majority
+from tests.programs.simulation.readers import READER_IDS, stop_a_feeder
 from tests.programs.simulation.restored import restore_one
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.upgrades import finalize, old_version_returns
@@ -36,6 +38,7 @@ from tests.support.simulation.network import SimNetwork
 from tests.support.simulation.node import SimNode, with_peers
 
 OBSERVE_EVERY_S = 0.005
+AGE_EVERY_S = 0.1
 TIMELINE_LINES = 120
 
 
@@ -95,15 +98,21 @@ class World:
             self._node(host, name, founders if name in founders else ids)
             for name in ids
         ]
+        self.readers = [
+            self._node(host, name, self._some_of(founders, name))
+            for name in READER_IDS[: conditions.readers]
+        ]
+        self._all = [*self.nodes, *self.readers]
+        self._by_id = {node.node_id: node for node in self._all}
         # Of each replica. A majority that has forgotten writes gets another one.
-        self.judges = dict.fromkeys(ids, self.judge)
-        self._by_id = {node.node_id: node for node in self.nodes}
+        self.judges = dict.fromkeys(self._by_id, self.judge)
         self._make_workload = make_workload
         self.caller, self.workload = self._make_clients("clients", self.judge)
         self.nemesis = Nemesis(
-            conditions, self.nodes, self.net, self._random("nemesis"), self.judge
+            conditions, self._all, self.net, self._random("nemesis"), self.judge
         )
         self._observed_s: dict[str, float] = {}
+        self._judged_s = dict.fromkeys(self._by_id, 0.0)
         # Of each node: its life, schema and glance at the last look.
         self._seen: dict[str, tuple[int, int, Glance]] = {}
         self._mistake: BaseException | None = None
@@ -137,7 +146,7 @@ class World:
         random = self._random("start")
         if conditions.restored:
             restore_one(self.nodes, self._make_machine(), random, self.judge)
-        for node in self.nodes:
+        for node in self._all:
             self.sim.call_later(random.uniform(0.0, 0.5), node.start)
         ends_s = conditions.seconds
         if not conditions.faults_from_the_start:
@@ -148,9 +157,11 @@ class World:
             group.create_task(self.caller.run(self.workload, ends_s=ends_s))
             group.create_task(self.nemesis.run(ends_s=ends_s))
             group.create_task(self.workload.live(ends_s=ends_s))
+            group.create_task(self.nemesis.trouble_readers(ends_s=ends_s))
         self.nemesis.heal()
         if conditions.upgrades:
-            await finalize(self.nodes, self.judge, within_s=conditions.settle_s)
+            asked = [*self.readers, *self.nodes]
+            await finalize(asked, self.judge, within_s=conditions.settle_s)
         if conditions.founders:
             await self.nemesis.bring_all_in()
         await self._converge(NEW if conditions.upgrades else self.schema)
@@ -169,18 +180,21 @@ class World:
                 within_s=conditions.settle_s,
             )
             await self._converge(NEW)
-        await self.workload.calm(self.nodes)
+        if self.readers:
+            await stop_a_feeder(self.caller, self.workload)
+            await self._converge(self.schema)
+        await self.workload.calm(self._all)
         if not self.workload.rests:
             await self._converge(self.schema, at_rest=True)
         if self.judge.violation is None:
-            check_end(self.nodes, self.workload, self.judge)
+            check_end(self._all, self.workload, self.judge)
         if self.judge.violation is None and conditions.majority is Majority.IS_ALONE:
             await self._lost_majority().go_on_alone()
 
     def _lost_majority(self) -> LostMajority:
         assert self.nemesis.album is not None
         return LostMajority(
-            self.nodes,
+            self._all,
             self.net,
             self.nemesis.album,
             self._random("majority"),
@@ -191,7 +205,7 @@ class World:
 
     async def _converge(self, schema: int, *, at_rest: bool | None = None) -> None:
         await converge(
-            self.nodes,
+            self._all,
             self.workload,
             self.judge,
             within_s=self.conditions.settle_s,
@@ -210,11 +224,20 @@ class World:
         """Streams of their own: a change in one leaves the others as they were."""
         return Random(f"{self.seed}/{purpose}")
 
+    def _some_of(self, ids: tuple[str, ...], reader: str) -> tuple[str, ...]:
+        """Draw the peers in a read replica's settings. It must learn the others."""
+        random = self._random(f"peers of {reader}")
+        return tuple(random.sample(ids, random.choice((1, len(ids), len(ids)))))
+
     def _node(self, host: Host, name: str, ids: tuple[str, ...]) -> SimNode:
         random = self._random(f"speed of {name}")
         if self.conditions.throttled_s and random.random() < self.conditions.slow_share:
             host = replace(host, sync_s=lambda: random.uniform(*self.conditions.disk_s))
         factor = random.choice(self.conditions.multipliers)
+        # Only new members and read replicas have a use for announced addresses.
+        announces = name in ids and (
+            self.conditions.founders or self.conditions.readers
+        )
         config = ClusterConfig(
             node_id=name,
             members=ids,
@@ -222,8 +245,7 @@ class World:
             timing=self.conditions.timing.multiplied(factor),
             schema=self.schema,
             limits=self.conditions.limits,
-            # Only a cluster whose members change has a use for announced addresses.
-            address=f"{name}:{PORT}" if self.conditions.founders else "",
+            address=f"{name}:{PORT}" if announces else "",
             may_be_large=lambda _command, _schema: self.conditions.has_large,
         )
         node = SimNode(
@@ -239,11 +261,14 @@ class World:
     def _machine(self, node: SimNode) -> WatchedMachine:
         schema = node.config.schema
         judge = self.judges[node.node_id]
+        if node.is_reader:
+            judge.on_new_reader(node.node_id)
         return WatchedMachine(self._make_machine(), node.node_id, judge, schema)
 
     def _make_clients(self, name: str, judge: Judge) -> tuple[Caller, Workload]:
         random = self._random(name)
-        caller = Caller(self.sim, self.nodes, self.conditions, random, judge, self.net)
+        nodes = self._all if judge is self.judge else self.nodes
+        caller = Caller(self.sim, nodes, self.conditions, random, judge, self.net)
         return caller, self._make_workload(caller)
 
     def _disk_latency(self) -> Callable[[], float]:
@@ -268,12 +293,17 @@ class World:
         seen = node.lives, node.replica.schema, node.replica.glance()
         if seen[2].caught_up:  # The very turn in which it catches up must be seen.
             self._observed_s[node.node_id] = now_s + OBSERVE_EVERY_S
-        if seen == self._seen.get(node.node_id):
+        # The age of a read replica that gets nothing must grow, so look at it anyway.
+        is_due = node.is_reader and now_s >= self._judged_s[node.node_id] + AGE_EVERY_S
+        if seen == self._seen.get(node.node_id) and not is_due:
             return  # nothing that the judge looks at
-        self._seen[node.node_id] = seen
+        self._seen[node.node_id], self._judged_s[node.node_id] = seen, now_s
         status = node.status()
         if status is not None:
-            judge = self.judges[node.node_id]
+            assert isinstance(node.machine, WatchedMachine)
+            judge = node.machine.judge if node.is_reader else self.judges[node.node_id]
+            if node.is_reader and status.applied_index < judge.first_index:
+                return  # It is empty, or has yet to learn of a restore.
             judge.on_status(node.lives, status)
             judge.on_schema(
                 node.node_id,
@@ -284,7 +314,8 @@ class World:
 
     def _on_arrival(self, source: str, target: str, frame: bytes) -> None:
         self.judge.trace(source.encode() + target.encode() + frame)
-        self.judge.removals.arrived(self._life_of(target), frame)
+        if not is_reader(source):
+            self.judge.removals.arrived(self._life_of(target), frame)
 
     def _on_removal_told(self, node_id: str) -> None:
         self.judge.counts["removals told"] += 1
@@ -325,7 +356,7 @@ class World:
 
     def _close(self) -> None:
         """Bury all nodes and tasks, so that nothing of this run is seen in the next."""
-        for node in self.nodes:
+        for node in self._all:
             node.kill("the run is over")
         tasks = asyncio.all_tasks(self.sim)
         for task in tasks:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from tests.support.simulation.network import CUT_POLL_S, SimNetwork
 
 if TYPE_CHECKING:
+    from tests.support.simulation.duplex import End
     from tests.support.simulation.links import SimLinks
 
 FRAME_BYTES = 2 * 1024 * 1024
@@ -18,12 +19,18 @@ class Connection:
     """Frames on their way from ``dialler`` to ``target``, in order."""
 
     def __init__(
-        self, net: SimNetwork, dialler: "SimLinks", target: "SimLinks"
+        self,
+        net: SimNetwork,
+        dialler: "SimLinks | End",
+        target: "SimLinks | End",
+        *,
+        may_repeat: bool = True,
     ) -> None:
         self.dialler = dialler
         self.target = target
         self.open = True
         self._net = net
+        self._duplicated = net.weather.duplicated if may_repeat else 0.0
         self._queue: deque[tuple[float, bytes]] = deque()
         self._bytes = 0
         self._last_due_s = 0.0
@@ -35,13 +42,17 @@ class Connection:
             return False
         if len(frame) > FRAME_BYTES or self._bytes + len(frame) > BUFFER_BYTES:
             return False
+        self.put(frame)
+        return True
+
+    def put(self, frame: bytes) -> None:
+        """Queue ``frame`` behind all others, even after the close."""
         due_s = self._net.sim.time() + self._net.delay_s()
         due_s += self._net.queued_s(self.target.node_id)
         self._last_due_s = max(due_s, self._last_due_s)
         self._queue.append((self._last_due_s, frame))
         self._bytes += len(frame)
         self._pump_later()
-        return True
 
     def close(self, *, keep: int = 0) -> None:
         """Send no more; of what is under way only the first ``keep`` frames arrive."""
@@ -78,7 +89,7 @@ class Connection:
                 return
             _, frame = self._queue.popleft()
             self.target.loop.call_soon(self._receive, frame)
-            if net.weather.duplicated and net.random.random() < net.weather.duplicated:
+            if self._duplicated and net.random.random() < self._duplicated:
                 again_s = net.random.uniform(0.0, 0.3)
                 self.target.loop.call_later(again_s, self.target.receive, self, frame)
         self._pump_later()

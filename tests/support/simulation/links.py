@@ -6,15 +6,20 @@ both sides have judged the other's hello by then.
 
 A peer's name may lead to its former address for a while. Then the other addresses of
 the shipped address book are dialled, too.
+
+A read replica dials the members, and they never dial it. Its connections carry frames
+both ways (``duplex``).
 """
 
 from collections.abc import Callable
 
 from cluster.errors import StartRefused
+from cluster.members import READER_ID, is_reader
 from cluster.ports import LinkEvents
 from cluster.transport.addresses import AddressBook, render
 from cluster.transport.race import NEXT_ATTEMPT_S
 from tests.support.simulation.connection import LATE_FRAMES, Connection
+from tests.support.simulation.duplex import End
 from tests.support.simulation.network import SimNetwork
 from tests.support.simulation.node_loop import NodeLoop
 
@@ -28,14 +33,24 @@ class SimLinks:
     """Implements ``cluster.ports.Links`` over a ``SimNetwork``."""
 
     def __init__(
-        self, net: SimNetwork, loop: NodeLoop, node_id: str, peers: tuple[str, ...]
+        self,
+        net: SimNetwork,
+        loop: NodeLoop,
+        node_id: str,
+        peers: tuple[str, ...],
+        *,
+        of_reader: bool = False,
     ) -> None:
         self.node_id = node_id
+        # What its peers call it.
+        self.name = f"{READER_ID}/{node_id}" if of_reader else node_id
+        # The open ends of two-way connections, even in the midst of a handshake.
+        self.ends: list[End] = []
         self.loop = loop
         self._net = net
         self._peers = peers
         self._events: LinkEvents | None = None
-        self._outgoing: dict[str, Connection] = {}
+        self._outgoing: dict[str, Connection | End] = {}
         self._incoming: dict[str, Connection] = {}
         self._attempt: dict[str, int] = dict.fromkeys(peers, 0)
         self._failures: dict[str, int] = dict.fromkeys(peers, 0)
@@ -97,7 +112,11 @@ class SimLinks:
         """Return where each connected peer was met."""
         ends = {peer: one.dialler for peer, one in self._incoming.items() if one.open}
         ends |= {peer: one.target for peer, one in self._outgoing.items()}
-        return {peer: render((end._host, PORT)) for peer, end in ends.items()}
+        return {
+            peer: render((end._host, PORT))
+            for peer, end in ends.items()
+            if not is_reader(peer)
+        }
 
     def moved(self) -> frozenset[str]:
         """Return nothing: a host that moves keeps its name."""
@@ -122,6 +141,9 @@ class SimLinks:
         self._closed = True
         if self._net.listening.get(self.node_id) is self:
             del self._net.listening[self.node_id]
+        for end in list(self.ends):
+            after_s = self._net.random.uniform(1.0, 4.0) if silently else 0.0
+            end.close(keep=keep(end.under_way()), after_s=after_s)
         for connection in self._outgoing.values():
             connection.close(keep=keep(connection.under_way()))
         for connection in self._incoming.values():
@@ -140,9 +162,14 @@ class SimLinks:
 
     def receive(self, connection: Connection, frame: bytes) -> None:
         """Hand on a frame that arrived."""
+        if not self.deliver(connection.dialler, frame):
+            self._end_incoming(connection)
+
+    def deliver(self, sender: "SimLinks", frame: bytes) -> bool:
+        """Give a frame to the replica; False if it ends the link for that."""
         if self._closed or self._events is None:
-            return
-        source = connection.dialler.node_id
+            return True
+        source = sender.name
         if self._net.on_arrival is not None:
             self._net.on_arrival(source, self.node_id, frame)
         self._net.frames += 1
@@ -151,7 +178,8 @@ class SimLinks:
         except ValueError as error:
             if self._net.on_dishonest is not None:
                 self._net.on_dishonest(source, self.node_id, str(error))
-            self._end_incoming(connection)
+            return False
+        return True
 
     # -- dialling: hello there, hello back, then frames
 
@@ -204,12 +232,18 @@ class SimLinks:
         """Judge the hello of a peer that dialled us."""
         if self._closed or self._events is None:
             return
-        source = caller.node_id
+        source = caller.name
+        is_given_up = caller._closed or attempt != caller._attempt[self.node_id]
+        if is_reader(source) and is_given_up:
+            return  # The real handshake needs the dialler once more.
         reason = self._judged(source, hello)
         if reason is not None:
             caller._back(
                 self.node_id, lambda: caller._refused(self.node_id, attempt, reason)
             )
+            return
+        if is_reader(source):
+            self._accept_reader(caller, attempt)
             return
         connection = Connection(self._net, caller, self)
         former = self._incoming.get(source)
@@ -219,7 +253,20 @@ class SimLinks:
         ours = self._events.hello()
         caller._back(self.node_id, lambda: caller._greeted(connection, attempt, ours))
 
-    def _greeted(self, connection: Connection, attempt: int, hello: bytes) -> None:
+    def _accept_reader(self, caller: "SimLinks", attempt: int) -> None:
+        """Its former connection ends without a call of ``on_disconnected``."""
+        assert self._events is not None
+        if (former := self._outgoing.get(caller.name)) is not None:
+            former.close_broken()
+        ours = self._events.hello()
+        self._outgoing[caller.name] = End.accept(
+            self._net, self, caller, lambda end: caller._greeted(end, attempt, ours)
+        )
+        self._events.on_connected(caller.name)
+
+    def _greeted(
+        self, connection: Connection | End, attempt: int, hello: bytes
+    ) -> None:
         """The peer took our hello; judge its own, then the link is up."""
         peer = connection.target.node_id
         if self._closed or self._events is None or not connection.open:
@@ -234,7 +281,7 @@ class SimLinks:
             self._net.carry(
                 self.node_id,
                 peer,
-                lambda: there.loop.call_soon(there._told, self.node_id, reason),
+                lambda: there.loop.call_soon(there._told, self.name, reason),
             )
             self._fail(peer, attempt)
             return
@@ -242,6 +289,8 @@ class SimLinks:
         self._failures[peer] = 0
         self._outgoing[peer] = connection
         self._events.on_connected(peer)
+        if is_reader(self.name):
+            return
         there = connection.target
         self._net.carry(
             self.node_id, peer, lambda: there.loop.call_soon(there._met, self)
@@ -289,9 +338,12 @@ class SimLinks:
         )
 
     def _lost(self, peer: str) -> None:
+        if is_reader(peer) and peer in self._outgoing:
+            return  # It has connected again meanwhile.
         if not self._closed and self._events is not None:
             self._events.on_disconnected(peer)
-            self._dial_later(peer)
+            if not is_reader(peer):
+                self._dial_later(peer)
 
     # -- the other ends
 
@@ -311,7 +363,7 @@ class SimLinks:
             lambda: caller.break_if(connection),
         )
 
-    def break_if(self, connection: Connection) -> None:
+    def break_if(self, connection: Connection | End) -> None:
         """End the outgoing connection, if it is still this one."""
-        if self._outgoing.get(connection.target.node_id) is connection:
-            self.break_outgoing(connection.target.node_id)
+        if self._outgoing.get(connection.target.name) is connection:
+            self.break_outgoing(connection.target.name)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
+from cluster.members import READER_ID
 from cluster.transport.addresses import literal
 from tests.support.simulation.loop import SimLoop
 
@@ -125,6 +126,7 @@ class SimNetwork:
             links = self.listening.get(name)
             if links is not None:
                 links.break_outgoing(peer)
+                links.break_outgoing(f"{READER_ID}/{peer}")
 
     def delay_s(self) -> float:
         """Draw how long the next thing takes from one node to another."""

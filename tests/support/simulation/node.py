@@ -30,12 +30,18 @@ T = TypeVar("T")
 
 # A life's monotonic clock begins at a whole number of seconds below this.
 BOOT_CLOCK_S = 2**16
+STARTS_OVER_S = 0.3
 
 
 def with_peers(config: ClusterConfig, ids: Iterable[str]) -> ClusterConfig:
     """Return the settings with this list of peers. Each host's name is its id."""
     addresses = {name: f"{name}:{PORT}" for name in sorted(ids)}
     return replace(config, members=tuple(addresses), peer_addresses=addresses)
+
+
+def is_of_reader(config: ClusterConfig) -> bool:
+    """True for the settings of a read replica, which is not among its peers."""
+    return config.node_id not in config.members
 
 
 class SimNode:
@@ -50,6 +56,7 @@ class SimNode:
         make_machine: Callable[["SimNode"], StateMachine],
     ) -> None:
         self.node_id = config.node_id
+        self.is_reader = is_of_reader(config)
         self.config = config
         self.files = files
         self.lives = 0
@@ -101,7 +108,9 @@ class SimNode:
             on_complaint=self._on_complaint,
         )
         loop.after_turn = self._after_turn
-        links = SimLinks(host.net, loop, self.node_id, self.config.peers)
+        links = SimLinks(
+            host.net, loop, self.node_id, self.config.peers, of_reader=self.is_reader
+        )
         workers = tuple(
             SimWorker(loop, self._random, host.disk_latency_s) for _ in range(2)
         )
@@ -270,6 +279,8 @@ class SimNode:
         if not loop.dead:
             self._die(f"exits: {reason}", power=False)
             self._host.watcher.ended(self.node_id, self.config.schema, reason)
+            if self.is_reader:  # Its process starts itself anew.
+                self._host.sim.call_later(STARTS_OVER_S, self.start)
 
     def _report(self, event: str, fields: dict[str, object]) -> None:
         told = " ".join(f"{name}={value}" for name, value in fields.items())
