@@ -247,9 +247,7 @@ class Reader:
         fit = [
             one
             for one in self._sources.values()
-            if one.view
-            and one.may_feed
-            and self._cluster_id in ("", one.view.cluster_id)
+            if one.view and one.may_feed and self._is_ours(one.view)
         ]
         if self._is_over or (self._intake.is_restoring and former not in fit):
             self._feeder = None
@@ -273,6 +271,10 @@ class Reader:
         self._poll(feeder)
         self._surroundings.report("feeder changed", {"feeder": feeder.node_id})
 
+    def _is_ours(self, view: ClusterView) -> bool:
+        """Until we have had a feeder, any cluster may become ours."""
+        return self._cluster_id in ("", view.cluster_id)
+
     def _watch_lag(self, now_s: float) -> None:
         """As on a member, a silent leader makes this replica late, but not lagging."""
         lag_s, timing = now_s - self._intake.complete_s, self._config.timing
@@ -284,7 +286,7 @@ class Reader:
     def _watch_cluster(self, now_s: float) -> None:
         """Start over if only members of another cluster work, as after a restore."""
         working = [s.view for s in self._sources.values() if s.view and s.is_current]
-        if not working or any(one.cluster_id == self._cluster_id for one in working):
+        if not working or any(map(self._is_ours, working)):
             self._current_s = now_s
         elif now_s - self._current_s > OTHER_CLUSTER_S and not self._is_over:
             self._start_over("the members belong to another cluster now")
