@@ -184,6 +184,7 @@ def test_members_serve_clients_until_the_read_replicas_are_ready(
     assert (serving(), space.secrets()) == ([], {})
     assert run("blue-setup").exit_code == 0
     space.add("Deployment", READING, "blue-read")
+    assert "First upgrade without" in run("blue-setup", restarts=True).output
     make_ready(1)
     assert "only 1 of 2 read replicas" in run("blue-hand-over").output
     assert serving() == members
@@ -195,6 +196,12 @@ def test_members_serve_clients_until_the_read_replicas_are_ready(
 
     # For the rollback of an upgrade that removes the read replicas.
     assert run("blue-setup", {}).exit_code == 0
+    assert serving() == members
+
+    # If all read replicas have failed, an upgrade may be the remedy.
+    assert run("blue-hand-over").exit_code == 0
+    make_ready(0)
+    assert run("blue-setup", restarts=True).exit_code == 0
     assert serving() == members
 
 

@@ -9,14 +9,15 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.k8s.real.release import PAGE, ROLL_BACK, UPGRADE
-from tests.k8s.real.spread import drilled, installed_on, library_in_use, wait
+from tests.k8s.real.release import ANY, PAGE, ROLL_BACK, UPGRADE
+from tests.k8s.real.spread import TEST_POD, drilled, installed_on, library_in_use, wait
 from tests.support.pages import replaced, steps
 
 pytestmark = pytest.mark.kubernetes
 
 WITH_READERS = f"{UPGRADE.strip()} --values read.yaml"
 ONE = f"{WITH_READERS} --set readReplicas.replicas=1"
+RECOVERY = "docs/operations/recovery.md"
 _clients = itertools.count(1)
 
 
@@ -77,9 +78,12 @@ def test_no_request_fails_from_none_to_four_to_one_and_through_an_upgrade(blue, 
 def test_members_go_on_serving_if_read_replicas_do_not_start(blue, tell):
     keep = "helm -n $ns upgrade $release k8s/chart --reuse-values --wait"
     on = f"{keep} --set readReplicas.enabled=true"
+    broken = f"{on} --set readReplicas.existingSecret=missing"
     with in_use(blue, tell):
         with pytest.raises(AssertionError, match="UPGRADE FAILED"):
-            blue.paste(f"{on} --set readReplicas.existingSecret=missing --timeout 40s")
+            blue.paste(f"{broken} --timeout 40s")
+        with pytest.raises(AssertionError, match="pre-upgrade hooks failed"):
+            blue.paste(f"{broken} --set podAnnotations.restart=now")
         wait_served_by(blue, 3, "replica")
 
         blue.paste(f"{on} --set readReplicas.maxReplicas=3")
@@ -110,3 +114,20 @@ def test_no_request_fails_with_a_new_raft_key_and_then_with_certificates(blue, t
         assert wait_served_by(blue, 2).isdisjoint(first)
         blue.refresh_volumes()
         blue.wait_well()
+
+
+def test_new_install_has_read_replicas_that_start_over_after_a_restore(blue):
+    blue.paste("helm -n $ns uninstall $release --wait --cascade foreground")
+    blue.paste(*steps("Uninstall", PAGE))
+    blue.paste(replaced(WITH_READERS, {" upgrade ": " install "}))
+    wait_served_by(blue, 4)
+    blue.wait_well()
+
+    blue.paste(f"{ANY} registry register saved 10.1.2.3 5 --ttl 0")
+    assert "saved" in blue.paste(*steps("Backups", PAGE))
+    blue.paste(f"{TEST_POD} registry register too-late 10.1.2.3 8 --ttl 0")
+    blue.paste(*steps("Helm: all volumes are lost", RECOVERY))
+    wait(lambda: "read replicas: 4" in blue.doctor(), "all read replicas")
+    wait_served_by(blue, 4)
+    listed = blue.paste(f"{TEST_POD} registry services").split()
+    assert {*listed} & {"saved", "too-late"} == {"saved"}

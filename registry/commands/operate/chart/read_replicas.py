@@ -25,11 +25,15 @@ READY_WITHIN_S = 240.0
 
 
 def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
-    """Refuse to add the first read replicas while the members' pods are replaced.
+    """Refuse to replace the members' pods while they alone serve the clients.
 
     A new pod lacks the label. If the read replicas did not start, no pod would serve.
     """
-    if found.is_replaced and not change.is_forced and _available(change, own) is None:
+    if change.is_forced or not found.is_replaced:
+        return
+    ready = _available(change, own)
+    # If neither kind of pod serves, nothing can be lost, and this may be the remedy.
+    if ready is None or (ready == 0 and _is_labelled(change, own)):
         raise CommandFailed(
             "this upgrade would add read replicas while it restarts the other replicas,"
             " so nothing was changed. First upgrade without `readReplicas`, and then"
@@ -48,8 +52,7 @@ def let_members_serve(change: Change, own: Pod) -> None:
 
 def hand_over(change: Change, own: Pod) -> None:
     """Take the members out of the Services, once the read replicas can do the work."""
-    pods = (Api(own).ask("GET", f"pods/{name}", Workload) for name in change.pod_names)
-    if not any(pod and SERVES in pod.metadata.labels for pod in pods):
+    if not _is_labelled(change, own):
         return
     ends_s = time.monotonic() + READY_WITHIN_S
     while (ready := _available(change, own) or 0) < (change.read_replicas or 0):
@@ -69,6 +72,11 @@ def _available(change: Change, own: Pod) -> int | None:
     path = f"deployments/{change.name}-read"
     found = Api(own, "apis/apps/v1").ask("GET", path, Workload)
     return None if found is None else found.status.available_replicas
+
+
+def _is_labelled(change: Change, own: Pod) -> bool:
+    pods = (Api(own).ask("GET", f"pods/{name}", Workload) for name in change.pod_names)
+    return any(pod and SERVES in pod.metadata.labels for pod in pods)
 
 
 def _label(change: Change, own: Pod, value: str | None) -> None:
