@@ -150,7 +150,7 @@ class Reader:
         if reason == messages.OLDER_VERSION:
             self._surroundings.fatal("the cluster was upgraded: upgrade this replica")
         if reason in REFUSALS and reason != self._refusals.get(peer):
-            details = {"member": peer, "reason": REFUSALS[reason]}
+            details: dict[str, object] = {"member": peer, "reason": REFUSALS[reason]}
             self._surroundings.report("a member refuses this read replica", details)
         self._refusals[peer] = reason
 
