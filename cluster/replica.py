@@ -32,6 +32,7 @@ from cluster.describe import (
     may_apply,
 )
 from cluster.errors import (
+    ChangeRefused,
     DiskLow,
     MembersUnknown,
     NoLeader,
@@ -386,6 +387,8 @@ class Replica:
     async def add_member(self, node_id: str, *, deadline_s: float) -> Members:
         """Add a replica: see `MemberChanges`."""
         await self._started(deadline_s)
+        if any(one.node_id == node_id for one in self.status().readers):
+            raise ChangeRefused(f"{node_id} is a read replica, and needs no command")
         return await self._changing.add(node_id, deadline_s=deadline_s)
 
     def refusal_of(self, node_id: str) -> str:

@@ -345,8 +345,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_snapshots_sent_total": (COUNTER, "Snapshots sent to peers"),
         "registry_raft_snapshots_rejected_total": (COUNTER, "Damaged snapshots"
             " received"),
-        "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When this replica last"
-            " gave a backup; 0 if not since its start"),
+        "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When this replica or a"
+            " read replica last gave a backup; 0 if not since its start"),
         "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a backup was"
             " last downloaded without confirmation, as by curl; 0 if not since the"
             " start"),

@@ -211,7 +211,8 @@ ADVICE = {
     " mislead",
     "mixed_versions": "finish the upgrade: new features wait until it is finalized",
     "read_replica_unfed": "check that it reaches the members' Raft port, and that its"
-    " read key or certificate matches theirs. Its log says what fails",
+    " read key or certificate matches theirs. Its log says what fails. Members that"
+    " were rolled back cannot feed it",
     "read_replica_behind": "check whether its processor or its network is too slow, or"
     " its feeder's. If it is overloaded, add read replicas",
     "read_replica_tokens": "give it the members' tokens file",

@@ -635,17 +635,6 @@ def test_read_replicas_alert_only_while_they_run(tmp_path: Path) -> None:
     play(tests, tmp_path, interval="1m")
 
 
-@pytest.mark.slow
-def test_a_backup_from_a_read_replica_counts(tmp_path: Path) -> None:
-    saved = {"registry_snapshot_saved_timestamp_seconds": _for_ever("1+600")}
-    test = {
-        "interval": "10m",
-        "input_series": _input(NOT_BACKED_UP) + _of_readers([saved]),
-        "promql_expr_test": [_firing(set(), 28 * 60)],
-    }
-    play([test], tmp_path, interval="10m", only="BackedUp")
-
-
 def test_each_alert_is_tested() -> None:
     cases = (*TROUBLES.values(), *OF_READERS.values())
     tested = set().union(*(case[-1] for case in cases))

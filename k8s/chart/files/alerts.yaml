@@ -197,9 +197,9 @@ groups:
         # The time is lost when all replicas restart, so an alert that has fired also stays until there is a new
         # snapshot. What curl or an older `registry` has read counts, too, although it may not have been stored.
         expr: >-
-          (max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read") > 0)
+          (max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d]) > 0)
           or max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d])))
-          unless max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read")) > time() - 26 * 3600
+          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > time() - 26 * 3600
         labels:
           severity: ticket
         annotations:
@@ -209,7 +209,7 @@ groups:
       - alert: RegistryNeverBackedUp
         expr: >-
           count by (job) (up{job="service-registry"})
-          unless max by (job) (label_replace(max_over_time(registry_snapshot_saved_timestamp_seconds{job=~"service-registry(-read)?"}[3d]), "job", "$1", "job", "(.+)-read")) > 0
+          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > 0
           unless max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d]))
         for: 1d
         labels:

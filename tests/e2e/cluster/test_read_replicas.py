@@ -142,14 +142,26 @@ def test_only_members_give_second_opinions(site):
     assert given not in send(first, "/metrics").body
 
 
-def test_a_backup_can_be_saved_from_a_read_replica(site, tmp_path):
-    _, first, _ = site
+def test_a_backup_from_a_read_replica_counts_at_the_members(site, tmp_path):
+    cluster, first, _ = site
     write_at(first, "saved")
 
     code, said = run([first.url], "snapshot", "save", tmp_path / "file", token="ops")
 
     assert code == 0, said
     assert run([], "snapshot", "inspect", tmp_path / "file")[0] == 0
+    never = b"\nregistry_snapshot_saved_timestamp_seconds 0.0"
+    metrics = send(cluster.leader(), "/metrics").body
+    assert (never[:-3] in metrics, never in metrics) == (True, False)
+
+
+def test_a_read_replica_cannot_be_added_as_a_member(site):
+    cluster, first, _ = site
+
+    refusal = send(cluster.leader(), f"/cluster/members/{first.node_id}", method="PUT")
+
+    assert refusal.status == 409
+    assert "r1 is a read replica" in refusal["detail"]
 
 
 def test_members_with_tokens_refuse_a_read_replica_without_them(site):

@@ -53,7 +53,8 @@ def gaps(write: TokensConfirmed) -> list[str]:
     """Name each replica at which a write is not in force, with the remedy."""
     lines = [
         f"{member} has not confirmed this, and its tokens file was not checked. It"
-        " applies the change when it reaches the leader; see `registry doctor`"
+        " applies the change when it reaches the leader; see `registry doctor`. If"
+        " that does not list it, it is a read replica that has fallen silent: stop it"
         for member in write.unconfirmed
     ]
     lines += [

@@ -62,6 +62,7 @@ COMMAND_AGENT = "registry-cli"
 # The wall clock and the monotonic clock drift apart less than this between two backups.
 CLOCK_SET_S = 10.0
 
+_TOPIC, _CONFIRMED, _UNCONFIRMED = "backup", b"confirmed", b"unconfirmed"
 _FILTERS = {"keys": without_keys, "tokens": without_tokens}
 
 _log = structlog.stdlib.get_logger()
@@ -111,6 +112,7 @@ class SnapshotApi(Endpoints):
         self._saved: _Moment | None = None
         self._unconfirmed: _Moment | None = None
         context.metrics.register_source(self.counters)
+        context.members.answer(_TOPIC, self._count)
 
     @Endpoint(
         "GET /snapshot",
@@ -163,8 +165,7 @@ class SnapshotApi(Endpoints):
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 is_backup = not left_out and not self._is_refused_by(request)
                 if is_read and not will_confirm and is_backup:
-                    self._unconfirmed = _Moment.now(self._context.clock)
-                    await self._record()
+                    await self._record(_UNCONFIRMED)
             except Exception as error:
                 # The answer has begun: it cannot become a problem document.
                 reason = str(error) or type(error).__name__
@@ -187,12 +188,23 @@ class SnapshotApi(Endpoints):
         Behind a load balancer, the snapshot may have come from another replica.
         """
         if not self._left_out(self._withheld(request)):
-            self._saved = _Moment.now(self._context.clock)
-            await self._record()
+            await self._record(_CONFIRMED)
         return struct_response(SnapshotSaved("saved"))
 
-    async def _record(self) -> None:
-        """Write the time of a backup to the log, if that is possible now."""
+    async def _count(self, kind: bytes) -> bytes:
+        moment = _Moment.now(self._context.clock)
+        if kind == _CONFIRMED:
+            self._saved = moment
+        else:
+            self._unconfirmed = moment
+        return b""
+
+    async def _record(self, kind: bytes) -> None:
+        """Count a backup, and write its time to the log if that is possible now."""
+        await self._count(kind)
+        if self._context.consensus.view().is_reader:  # Alerts watch only the members.
+            deadline_s = self._context.clock.now_s() + RECORD_WITHIN_S
+            await self._context.members.ask(_TOPIC, kind, deadline_s=deadline_s)
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         is_new = all(
             abs(now_ms - at) > SAME_BACKUP_MS for at in catalog.backups.saved_ms
