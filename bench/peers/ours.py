@@ -3,12 +3,13 @@
 import os
 import ssl
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from bench.launchers.cluster import READY_S, ProcessCluster, process_cluster
 from bench.launchers.other_version import serve_command
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.readers import read_replicas
 from bench.launchers.replica import TOP
 from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
@@ -59,8 +60,12 @@ def secured(
     tree: Path | None = None,
     arguments: tuple[str, ...] = (),
     prelude: str = "",
+    readers: int = 0,
 ) -> Iterator[Peer]:
-    """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
+    """Run a cluster that needs TLS and a token for ``names``; it logs at `info`.
+
+    With ``readers``, the peer's servers are that many read replicas.
+    """
     folder = setting.own_folder(SECURED_FOLDER)
     tokens, token = tokens_file(folder, names, *more_rights, with_keys=True)
     files = certificate(folder)
@@ -69,17 +74,18 @@ def secured(
         "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
     }
     settings = _default_logging() | tokens | tls | dict(settings or {})
-    with starting(
-        folder,
-        tree,
-        settings=settings,
-        xds_ports=xds_ports,
-        arguments=arguments,
-        prelude=prelude,
-    ) as cluster:
-        servers = tuple(
-            Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
+    with ExitStack() as stack:
+        cluster = stack.enter_context(
+            starting(folder, tree, 3, settings, xds_ports, arguments, prelude)
         )
+        serving = list(cluster)
+        for member in serving:
+            member.url = member.url.replace("http:", "https:")
+        if readers:
+            serving = stack.enter_context(read_replicas(cluster, readers, start=False))
+            for reader in serving:
+                reader.start()
+        servers = tuple(Server(one.url, (one.pid,)) for one in serving)
         peer = Peer(NAME + SECURED, servers, RegistryWords(token=token), token=token)
         wait_until(
             lambda: all(try_ask(url, request("GET", "/ready")) for url in peer.urls),

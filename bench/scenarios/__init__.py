@@ -55,6 +55,7 @@ SCENARIOS = {
     "memory": Scenario("memory", takes_any_peer=True),
     "picking": Scenario("picking", takes_url=True),
     "reports": Scenario("reports"),
+    "busy-callers": Scenario("busy_callers", peers=("last",)),
     "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
     "proxy": Scenario("proxy", peers=("nginx",)),

@@ -147,6 +147,8 @@ class AsyncRegistry:
         disk = self._views.disk
         self._transport.learn_for(self._asker.replicas, disk if disk.is_on else None)
         self._reporter = Reporter(self._asker)
+        self._reporter.is_followed = self._views.feed.is_followed
+        self._views.feed.on_news = self._reporter.hurry
         trials = Trials(self._asker, self._reporter)
         self.calls = Calls(self._views, self._reporter, trials)
         self._closer: AsyncGenerator[None, None] | None = None

@@ -138,12 +138,17 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     duplicates: int = 0
     # For reports with counts: after how long a call is overdue, by service.
     overdue_ms: dict[str, int] | UnsetType = UNSET
+    # From a busy replica: for how long quick successes may wait, by service. This holds
+    # until a stream with `X-Registry-Defers` gets any event of that service, or ends.
+    defer_ms: dict[str, int] | UnsetType = UNSET
 
     def __add__(self, other: "ReportAnswer") -> "ReportAnswer":
+        defer_ms = (self.defer_ms or {}) | (other.defer_ms or {})
         return ReportAnswer(
             self.accepted + other.accepted,
             self.unknown + other.unknown,
             self.ignored + other.ignored,
             self.forwarded + other.forwarded,
             self.duplicates + other.duplicates,
+            defer_ms=defer_ms or UNSET,
         )

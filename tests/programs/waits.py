@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial, wraps
 from itertools import count
 from math import inf
 from random import Random
@@ -21,6 +22,8 @@ from tests.programs.canaries.virtual_time import simulate
 # Longer than any run. Timers cannot be infinite.
 NEVER_S = 1e7
 LEADER = "leader"
+# An outage must page within this time.
+WITHIN_S = 180
 
 
 @dataclass(slots=True)
@@ -37,6 +40,24 @@ def run(story, seed):
     return simulate(lambda spawn: story(World(Random(seed), spawn)), seed + 0.5)
 
 
+def simulated(story):
+    """Make a test of a coroutine whose first argument is the world."""
+
+    @wraps(story)
+    def test(world, **cases):
+        run(partial(story, **cases), world)
+
+    return test
+
+
+def takes(seconds, when=lambda _: True):
+    def respond(call):
+        if when(call):
+            call.takes_s = seconds
+
+    return respond
+
+
 class World:
     """``respond(call)`` may change the response of each call, which is quick."""
 
@@ -49,7 +70,9 @@ class World:
         # The calls that each instance has got, by host.
         self.served = Counter()
 
-    async def start(self, instances, policy=None, *, has_leader=False):
+    async def start(self, instances, policy=None, *, has_leader=False, is_busy=False):
+        if is_busy:
+            self.replicas.make_busy(self.spawn)
         self.spawn(self._push_changes())
         for number in range(instances):
             await self.add(LEADER if has_leader and not number else "v1")

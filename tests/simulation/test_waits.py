@@ -3,40 +3,20 @@
 import asyncio
 import time
 from collections import defaultdict
-from functools import partial, wraps
 from itertools import count
 from math import cos, pi
 
 import pytest
 
-from tests.programs.waits import NEVER_S, Call, run
+from tests.programs.waits import NEVER_S, WITHIN_S, Call, simulated, takes
 from tests.support.seeds import policy_seed
 
-WITHIN_S = 180
 FAILOVER = {"breaker": {"max_ejection_pct": 100, "min_healthy": 0}}
-
-
-def simulated(story):
-    """Make a test of a coroutine whose first argument is the world."""
-
-    @wraps(story)
-    def test(world, **cases):
-        run(partial(story, **cases), world)
-
-    return test
 
 
 @pytest.fixture
 def world():
     return policy_seed()
-
-
-def takes(seconds, when=lambda _: True):
-    def respond(call):
-        if when(call):
-            call.takes_s = seconds
-
-    return respond
 
 
 async def eight_workers(world, processes=1, pause_s=0.5):

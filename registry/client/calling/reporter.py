@@ -7,6 +7,11 @@ If every error were reported promptly, the registry would learn of a new instanc
 errors seconds before its successes. With many callers, 15 % of errors would look like
 50 %. So a single error waits for the regular report, unless the previous report
 included that instance.
+
+A busy replica may let a service's quick successes wait longer. That *deferral* ends
+with any other outcome, with a call to an instance that the previous report did not
+include, and with any news of the service. The replica's module
+``routing.outcomes.deferrals`` explains why.
 """
 
 import asyncio
@@ -14,8 +19,11 @@ import logging
 import random
 import threading
 import time
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 
 import msgspec
 
@@ -36,14 +44,19 @@ from registry.client.picking.outcomes import (
 )
 from registry.client.picking.picks import key_of
 from registry.selection.hung_calls import WAITING_EACH_S
+from registry.selection.report_times import DEFER_S, SUCCESS_S
 from registry.selection.results import FIRST_ERROR_STATUS, Meaning, key_hash_of
 from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import NO_INSTANCE
 
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.
-SUCCESS_S = 5.0
 FAILURE_S = 0.25
+# All callers of a service end their deferrals together, so they spread the reports over
+# this time. With the stream's delay, that is less than SUCCESS_S.
+SPREAD_S = 3.0
+# A response to a report may come from a replica that is so far behind the stream's.
+BEHIND_S = 1.0
 # If calls to more instances than this are unreported, the report is due after FAILURE_S
 # instead of SUCCESS_S.
 MAX_INSTANCES = 400
@@ -55,6 +68,8 @@ MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
 # A report has at most MAX_SAMPLE latency samples per instance. If it covers many
 # instances (up to MAX_INSTANCES), they share a total of MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
+# The deferred successes of a service share fewer, as each costs the busy replica CPU.
+MIN_SAMPLE, DEFERRED_SAMPLES = 4, 100
 # The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
 # Maps each failed outcome to the field of the report that counts it. An outcome that is
@@ -70,6 +85,8 @@ _FIELDS = {
 }
 # These other outcomes are reported, too.
 _NEUTRAL = (IGNORED, GIVEN_UP, WAITING, UNJUDGED)
+# The beginning and end of no deferral.
+_PROMPT = inf, -inf
 # Timeout for the last report, when the client closes. It leaves room for one connect
 # timeout.
 CLOSE_S = 1.5
@@ -133,6 +150,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
     longest_ms: int = 0
     failed_with: int = 0
     excused: int = 0
+    deferred_ms: int = 0
+    are_old: bool = False
     # The hash of the routing key if all these calls had the same key; otherwise 0.
     key_hash: int = 0
     sample_ms: list[float] = []
@@ -159,6 +178,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
 
 class _Response(msgspec.Struct):
     overdue_ms: dict[str, int] = {}
+    defer_ms: dict[str, int] = {}
 
 
 @dataclass(slots=True)
@@ -172,6 +192,11 @@ class _InstanceCounts:
     # ``key`` is the routing key if all calls had the same one, and otherwise empty.
     # ``since_key`` is the same for the failures since the last success.
     key: str
+    # When the deferral began in which the first call ended, and the last success.
+    deferred_s: float = inf
+    passed_s: float = inf
+    # True while all calls are quick successes, if the last report had this instance.
+    may_wait: bool = False
     since_key: str = ""
     since: Counts | None = None
     calls: int = 0
@@ -203,7 +228,7 @@ class _InstanceCounts:
         elif (place := _random.random() * self.calls) < MAX_SAMPLE:
             self.sample[int(place)] = self.calls, took_s, key_hash
 
-    def finish(self, max_sample: int) -> list[Counts]:
+    def finish(self, max_sample: int, now_s: float) -> list[Counts]:
         """Return the entries of the report, each with the latencies of its calls."""
         before, since, sample = self.before, self.since, self.sample
         if len(sample) > max_sample:
@@ -214,6 +239,9 @@ class _InstanceCounts:
             if key_hash:
                 self.by_key[key_hash].sample_ms.append(counts.sample_ms[-1])
         before.key_hash = key_hash_of(self.key)
+        if (longer_s := now_s - self.deferred_s - SUCCESS_S) > 0:
+            before.deferred_ms = int(1_000 * min(longer_s, DEFER_S))
+            before.are_old = now_s - self.passed_s > SUCCESS_S
         if since:
             since.key_hash = key_hash_of(self.since_key)
         found = [before, since] if before.ok and since else [since or before]
@@ -228,6 +256,8 @@ class Tally:
     """Counts the outcomes of calls until they are reported.
 
     Invariant: ``due_s`` is None if and only if there is nothing to report.
+
+    The garbage collector may call ``count`` during any method, so loops use copies.
     """
 
     def __init__(self) -> None:
@@ -235,6 +265,11 @@ class Tally:
         self._entries: dict[tuple[str, str], _InstanceCounts] = {}
         # The instances in the last report.
         self._reported: set[tuple[str, str]] = set()
+        # When the deferral of each service began, and when it ends.
+        self._deferred: dict[str, tuple[float, float]] = {}
+        # Deferrals end at multiples of their length after this time. So those of one
+        # caller share a report, and the reports of many callers do not come together.
+        self._phase_s: float | None = None
         # Calls that were not counted, as there were too many instances.
         self.dropped = 0
 
@@ -257,16 +292,25 @@ class Tally:
         is_neutral = name is None and outcome != SUCCESS
         if is_neutral and first is None and outcome not in _NEUTRAL:
             return False
+        began_s, ends_s = self._deferred.get(service, _PROMPT)
         entry = self._entries.get((service, instance))
         if entry is None:
             if len(self._entries) >= MAX_WAITING_INSTANCES:
                 self.dropped += 1
                 return False
             entry = _InstanceCounts(Counts(service, instance), key)
+            entry.deferred_s = began_s if now_s < ends_s else inf
+            entry.may_wait = (service, instance) in self._reported
             self._entries[service, instance] = entry
         elif key != entry.key:
             entry.key = ""
         usual_s = FAILURE_S if len(self._entries) > MAX_INSTANCES else SUCCESS_S
+        if outcome != SUCCESS or is_slow or took_s >= WAITING_EACH_S:
+            entry.may_wait = False
+        if not entry.may_wait:
+            self._deferred.pop(service, None)
+        elif now_s + usual_s < ends_s and usual_s == SUCCESS_S:
+            usual_s = ends_s - now_s
         if first is not None:
             entry.add_first(first)
         if took_s >= WAITING_EACH_S:
@@ -281,7 +325,7 @@ class Tally:
         if is_made and outcome not in (HUNG, OVERDUE):
             entry.measured(took_s, first.key_hash if first else 0)
         if name is None:
-            entry.last_success = entry.calls
+            entry.last_success, entry.passed_s = entry.calls, now_s
             if entry.since is not None:
                 entry.before.add(entry.since)
                 entry.since = None
@@ -310,13 +354,46 @@ class Tally:
         self.due_s = due_s
         return True
 
-    def take(self) -> list[Counts]:
-        """Return all counts, and start again at zero."""
-        entries, self._entries, self.due_s = self._entries, {}, None
-        self._reported = {key for key, e in entries.items() if e.calls or e.since}
-        found = []
-        for entry in entries.values():
-            found += entry.finish(MAX_SAMPLES // min(len(entries), MAX_INSTANCES))
+    def defer(self, service: str, for_s: float, now_s: float) -> None:
+        """Let the quick successes of a service wait for up to this time."""
+        if self._phase_s is None:
+            self._phase_s = _random.random() * DEFER_S
+        ends_s = now_s + for_s - (now_s - self._phase_s) % for_s
+        # Calls have ended while the last report was on its way.
+        waiting = [e for key, e in self._entries.copy().items() if key[0] == service]
+        if all(entry.may_wait for entry in waiting):
+            self._deferred[service] = now_s, ends_s
+            for entry in waiting:
+                entry.deferred_s = min(entry.deferred_s, now_s)
+
+    def hurry(self, services: Iterable[str], now_s: float) -> bool:
+        """End these deferrals; return True if the report is now due earlier."""
+        ended = {name for name in services if self._deferred.pop(name, None)}
+        has_calls = ended and any(name in ended for name, _ in list(self._entries))
+        return bool(has_calls) and self._is_sooner(now_s + _random.random() * SPREAD_S)
+
+    def take(self, now_s: float = 0.0, *, is_last: bool = False) -> list[Counts]:
+        """Return the counts that are not deferred, and start them again at zero."""
+        wants_all = is_last or len(self._entries) > MAX_INSTANCES
+        deferred = {} if wants_all else self._deferred.copy()
+        kept = {name: times for name, times in deferred.items() if now_s < times[1]}
+        self._deferred = kept.copy()
+        every, self._entries, self.due_s = self._entries, {}, None
+        entries = {}
+        for key, entry in every.items():
+            if key[0] in kept and self._entries.setdefault(key, entry) is entry:
+                self._is_sooner(kept[key[0]][1])
+            else:
+                entries[key] = entry
+        self._reported = {key for key in self._reported if key[0] in kept}
+        self._reported |= {key for key, e in entries.items() if e.calls or e.since}
+        found, sizes = [], Counter([service for service, _ in entries])
+        for (service, _), entry in entries.items():
+            max_sample = MAX_SAMPLES // min(len(entries), MAX_INSTANCES)
+            if entry.may_wait and now_s > entry.deferred_s + SUCCESS_S:
+                share = max(MIN_SAMPLE, DEFERRED_SAMPLES // sizes[service])
+                max_sample = min(max_sample, share)
+            found += entry.finish(max_sample, now_s)
         return found
 
 
@@ -328,6 +405,9 @@ class Reporter:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
+        # Tells if a stream follows a service. Its owner calls ``hurry``.
+        self.is_followed: Callable[[str], bool] = lambda _: False
+        self._hurried_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._tally = Tally()
         # After how long a call is overdue, by service, as a replica has last said.
         self.overdue_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
@@ -381,6 +461,15 @@ class Reporter:
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._sooner.set)
 
+    def hurry(self, services: Collection[str]) -> None:
+        """End the deferrals of services with news. Call it on the loop."""
+        now_s = time.monotonic()
+        for service in services:
+            self._hurried_s.put(service, now_s)
+        with self._lock:
+            if self._tally.hurry(services, now_s):
+                self._sooner.set()
+
     async def close(self) -> None:
         """Send the last report."""
         if self._task is None:
@@ -397,7 +486,7 @@ class Reporter:
                 finally:
                     self._task.cancel()
                 await asyncio.wait([self._task])
-                await self._send()
+                await self._send(is_last=True)
         except TimeoutError:
             _log.debug("The last report of calls was not accepted in time")
 
@@ -415,18 +504,18 @@ class Reporter:
                 async with asyncio.timeout(wait_s):
                     await self._sooner.wait()
 
-    async def _send(self) -> None:
+    async def _send(self, *, is_last: bool = False) -> None:
         with self._lock:
-            counts = self._tally.take()
+            counts = self._tally.take(time.monotonic(), is_last=is_last)
         self._unsent += _parts(counts)
         while self._unsent:
             await self._post(self._unsent.pop(0))
 
     async def _post(self, counts: list[Counts]) -> None:
         try:
+            sent_s = time.monotonic()
             response = await self._asker.report("/report", {"reports": counts})
-            for service, ms in decoded(response, _Response).overdue_ms.items():
-                self.overdue_s.put(service, ms / 1_000)
+            self._follow(decoded(response, _Response), sent_s)
         except RegistryError as error:
             _log.debug("A report of calls was not accepted: %s", error)
             # Warn once if the token lacks the permission to report. If the replica
@@ -438,6 +527,15 @@ class Reporter:
         except Exception:
             # A defect must not end this task, or no more calls would be reported.
             _log.exception("A report of calls failed unexpectedly")
+
+    def _follow(self, response: _Response, sent_s: float) -> None:
+        for service, ms in response.overdue_ms.items():
+            self.overdue_s.put(service, ms / 1_000)
+        for service, ms in response.defer_ms.items():
+            has_news = self._hurried_s.get(service, -inf) > sent_s - BEHIND_S
+            if ms > 0 and self.is_followed(service) and not has_news:
+                with self._lock:
+                    self._tally.defer(service, min(DEFER_S, ms / 1_000), sent_s)
 
 
 def _parts(counts: list[Counts]) -> list[list[Counts]]:

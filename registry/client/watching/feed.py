@@ -39,6 +39,7 @@ from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import GENTLE_READS_PER_S, Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
+from registry.selection.report_times import DEFERS_HEADER
 from registry.support.names.member_list import BUSY_HEADER
 from registry.support.names.remote_names import is_remote
 
@@ -90,11 +91,12 @@ class Busy(ConnectionError):
 
 
 class _Notice(msgspec.Struct):
-    """The fields of the events ``age``, ``end`` and ``members``."""
+    """The fields of the events ``age``, ``end``, ``members`` and ``report``."""
 
     reason: str = ""
     age_ms: int = 0
     members: str = ""
+    service_name: str = ""
 
 
 class Feed:
@@ -159,6 +161,10 @@ class Feed:
         # When polling last read each service.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
+        # Gets the services that have changed or begun to fail, or whose news may have
+        # been missed.
+        self.on_news: Callable[[Collection[str]], None] = lambda _: None
+        self._is_streaming = False
         # True if a service was added, or a newer list was read, after the stream was
         # opened. The stream's events must then be ignored: its ``reset`` event would
         # empty the list of a service that the stream does not cover.
@@ -248,6 +254,15 @@ class Feed:
                 self._min_index = listing.index
                 self._reconnect()
 
+    def is_followed(self, name: str) -> bool:
+        """True if a stream brings the news of a service at once."""
+        return self._is_streaming and name in self._views
+
+    def _note_streaming(self, *, is_streaming: bool) -> None:
+        if self._is_streaming != is_streaming:
+            self._is_streaming = is_streaming
+            self.on_news(self._views)
+
     def renamed(self) -> None:
         """Connect again under the client's new name. Any thread may call it."""
         if (task := self._task) is not None:
@@ -269,6 +284,7 @@ class Feed:
         self._caches.discard(view)
         if not views:
             del self._views[view.name]
+            self.on_news([view.name])
             self._mirror.drop(view.name)
             self._read_s.pop(view.name, None)
             self._saved_s.pop(view.name, None)
@@ -339,6 +355,7 @@ class Feed:
                 _log.exception("Following events failed unexpectedly")
                 self._on_lost(url, error)
             finally:
+                self._note_streaming(is_streaming=False)
                 if self._span is span:  # Otherwise another task has replaced this one.
                     self._span = None
                     self._mirror.discard_block()
@@ -430,6 +447,7 @@ class Feed:
                     # A stream counts as working only after its first whole block.
                     if self._mirror.last_id:
                         is_heard = True
+                        self._note_streaming(is_streaming=True)
                         self._freshness.heard()
                         if not self._is_outdated:
                             self._confirm(self._views, self._freshness.replica_age_s)
@@ -485,6 +503,7 @@ class Feed:
 
     def _headers(self) -> dict[str, str]:
         headers, used = _UNCOMPRESSED | FOLLOWS_POLICIES, self._used()
+        headers[DEFERS_HEADER] = "1"
         if self._mirror.last_id:
             headers["Last-Event-ID"] = self._mirror.last_id
         names = ",".join(used)
@@ -528,6 +547,9 @@ class Feed:
             age_ms = event.decoded(_Notice).age_ms
             self._freshness.replica_age_s = age_ms / 1000
             return age_ms < STALE_MS or not replicas.mark_stale(url, now_s())
+        if event.kind == "report":
+            self.on_news([event.decoded(_Notice).service_name])
+            return True
         if event.kind == "members":
             self._transport.heard_members(url, event.decoded(_Notice).members)
             return True
@@ -597,6 +619,7 @@ class Feed:
         for name in names:
             views = self._views.get(name)
             if views:
+                self.on_news([name])
                 routing = self._mirror.routing(name)
                 entries = routing.entries if routing else self._mirror.entries(name)
                 instances = listed_in(entries)

@@ -71,7 +71,7 @@ class ViewSource:
         self._failovers = Failovers(
             lambda name: self._follow(name, is_cache=True, is_unnoted=True)
         )
-        self._feed = Feed(
+        self.feed = Feed(
             asker,
             transport,
             on_new_cluster=on_new_cluster,
@@ -80,7 +80,7 @@ class ViewSource:
             cache=self.disk,
         )
         self.misses = Misses(asker)
-        caller.on_change = self._feed.renamed
+        caller.on_change = self.feed.renamed
 
     async def watch(self, name: str) -> View:
         """Follow a service. The client is its caller until the view is closed."""
@@ -111,7 +111,7 @@ class ViewSource:
             async with asyncio.timeout(REFRESH_WITHIN_S):
                 for one in (view, *view.standbys):
                     listing = await self._read(one.name, is_cache=True, is_unnoted=True)
-                    self._feed.refresh(one.name, listing)
+                    self.feed.refresh(one.name, listing)
         except (RegistryError, TimeoutError):
             view.fresh_until_s = time.monotonic() + REFRESH_AGAIN_S
         else:
@@ -126,7 +126,7 @@ class ViewSource:
         with unnoted(), failing_over(True):
             answer = await self._ask(name)
             listing = await self._listing(name, answer)
-        self._feed.compare(name, listing, answer.url)
+        self.feed.compare(name, listing, answer.url)
 
     async def _ask(self, name: str) -> ReplicaResponse:
         with self.noting_refusals(name):
@@ -152,7 +152,7 @@ class ViewSource:
     async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
         read = partial(self._read, name, is_cache=is_cache, is_unnoted=is_unnoted)
         first = await self.fallback.race(read, name)
-        view = self._feed.add(name, first, is_cache=is_cache)
+        view = self.feed.add(name, first, is_cache=is_cache)
         if isinstance(first, SavedList):
             text = "No replica gives the list of %s: using the last one, %.0f s old"
             _log.warning(text, name, view.age_s)
@@ -165,7 +165,7 @@ class ViewSource:
     def _stop_awaiting_name(self) -> None:
         self._awaits_name = False
         if not self._caller.name:
-            self._feed.renamed()
+            self.feed.renamed()
 
     async def exists(self, name: str, *, is_noted: bool) -> bool:
         """Tell if a service has instances or a policy, without following it."""
@@ -197,4 +197,4 @@ class ViewSource:
             steps.push_async_callback(self.misses.close)
             steps.push_async_callback(self._rechecks.close)
             steps.push_async_callback(self._failovers.close)
-            await self._feed.close()
+            await self.feed.close()

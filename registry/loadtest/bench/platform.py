@@ -24,6 +24,7 @@ from registry.loadtest.bench.mix import CALLED, CALLS, Share
 from registry.loadtest.bench.tally import Series, Tally
 from registry.loadtest.connection import TIMEOUT_S, Connection, Failed, Target
 from registry.loadtest.instances import HOSTS, deregister, registration, remove_all
+from registry.selection.report_times import SUCCESS_S
 from registry.support.names.addresses import host_port
 
 PER_SERVICE = 5
@@ -136,7 +137,7 @@ class _Instance:
                 _pause_s(mix.restarts_pct_per_minute / 6_000), False),
         ]  # fmt: skip
         if _is_among(self._number, mix.callers_pct):
-            duties.append((Series.REPORTS, self._send_report, reporter.SUCCESS_S, True))
+            duties.append((Series.REPORTS, self._send_report, SUCCESS_S, True))
             self._tasks.append(asyncio.create_task(self._watch()))
         free_s = time.monotonic()
         due = [

@@ -95,12 +95,12 @@ class Tally:
         self.ok = self.errors = self.connect_errors = self.slow = self.expired = 0
         self.trailing = self.trailing_connect = 0
 
-    def add(self, counts: "Counts | Tally") -> None:
-        """Add calls that ended after all the calls counted so far."""
+    def add(self, counts: "Counts | Tally", *, are_old: bool = False) -> None:
+        """Add calls that ended after all others so far, except for old successes."""
         ok, errors = counts.ok, counts.errors
-        if ok:
-            self.ok += ok
-            self.slow += counts.slow
+        self.ok += ok
+        self.slow += counts.slow
+        if ok and not are_old:
             self.trailing = counts.trailing
             self.trailing_connect = counts.trailing_connect
         else:

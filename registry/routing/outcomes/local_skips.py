@@ -46,7 +46,7 @@ class LocalSkips:
         now_s: float,
     ) -> None:
         """Count an instance's connect errors, and skip it after enough in a row."""
-        if (counts.ok or counts.errors) and self._runs:
+        if self._runs and (counts.errors or (counts.ok and not counts.are_old)):
             self._runs.pop(key, None)
         if not counts.trailing_connect:
             return

@@ -129,10 +129,10 @@ class PendingWindow:
         if tally is None:
             tally = bucket.tallies[reporter] = Tally()
             added += 1
-        if counts.ok:
+        if counts.ok and not counts.are_old:
             self._passed_s = now_s
             self._end_row()
-        tally.add(counts)
+        tally.add(counts, are_old=counts.are_old)
         if counts.trailing and tally not in self._failing:
             self._failing.append(tally)
         bucket.calls += count

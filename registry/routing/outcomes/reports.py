@@ -26,9 +26,9 @@ breaker and the policy of its arrival.
 import asyncio
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass, replace
 
-from msgspec import UNSET
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
 from registry.limits.budgets.cache import Cache
 from registry.model import Breaker, BreakerState, Instance, ServiceName, Status
@@ -42,6 +42,7 @@ from registry.routing.outcomes.counting import (
     counts_of,
     fails,
 )
+from registry.routing.outcomes.deferrals import Deferrals
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
@@ -95,8 +96,7 @@ _ERROR = CallOutcome.ERROR.value
 _RESULTS = {"timeout": "timeout", "reset": "reset", "connect_error": "refused"}
 
 
-@dataclass(frozen=True, slots=True)
-class Report:
+class Report(Struct, frozen=True, gc=False):
     """A client's report of one call (``outcome``), or of many (the counts).
 
     A report of one call names a ``pick``, or ``service`` and ``instance``. A report of
@@ -145,6 +145,10 @@ class Report:
     excused: int = 0
     # The calls ended within this time before the report; 0: just now.
     window_ms: int = 0
+    # How much longer than usual the caller has collected these calls, and whether the
+    # last success is older than that of a prompt report can be.
+    deferred_ms: int = 0
+    are_old: bool = False
     # The latencies of some of the counted calls.
     sample_ms: tuple[float, ...] = ()
     # The statistics of first attempts, without retries. None if the client does not
@@ -154,7 +158,8 @@ class Report:
     @property
     def took_ms(self) -> float:
         """The time from the start of the first call to the end of the last."""
-        return self.window_ms + max(self.sample_ms, default=self.latency_ms)
+        longest_ms = max(self.sample_ms, default=self.latency_ms)
+        return self.window_ms + self.deferred_ms + longest_ms
 
     @property
     def server_errors(self) -> int:
@@ -209,6 +214,7 @@ class Reports(Listener):
         self._counter = counter
         self._traffic = traffic
         self._attribution = Attribution(context.catalog, context.clock)
+        self.deferrals = Deferrals(context, counter)
         self._stand_ins = StandIns(context.catalog, context.clock)
         # The ids of the latest picks that were counted as traffic, so that a repeated
         # report does not count twice. ``PickLeases`` cannot tell that for expired
@@ -239,11 +245,14 @@ class Reports(Listener):
         *,
         reporter: str,
         add_traffic: AddTraffic | None = None,
+        may_defer: bool = False,
+        are_calm: bool = False,
     ) -> ReportAnswer:
         """Process the reports of one client.
 
         ``reporter`` identifies the client, as breakers limit how much one client's
-        reports can weigh.
+        reports can weigh. ``may_defer``: it gets the answer, and could report later.
+        ``are_calm``: all reports are counts of quick successes without routing keys.
         """
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
@@ -252,7 +261,14 @@ class Reports(Listener):
             view = self._context.view()
             replicas = (*view.members, *view.readers)
             others = frozenset(one.node_id for one in replicas) - {view.node_id}
+        defer_ms = self._defer_ms(reports) if may_defer else {}
         for report in reports:
+            # Rates must know that the next successes may be late.
+            deferred_ms = report.deferred_ms or int(report.service in defer_ms)
+            if are_calm and self._add_calm(report, deferred_ms, reporter, add_traffic):
+                answers["accepted"] += 1
+                ended[_SUCCESS] += report.ok
+                continue
             pick = report.pick
             is_plain = not (pick or report.retry or report.key_hash)
             if len(reports) > 1 and report.outcome == _SUCCESS and is_plain:
@@ -273,7 +289,7 @@ class Reports(Listener):
             judged = self._judged(report, named)
             # Count the traffic first, because the next step ends the pick's lease.
             if add_traffic is not None and not self._leases.was_ended(pick):
-                self._count_traffic(judged, add_traffic, named)
+                self._count_traffic(judged, add_traffic, named, deferred_ms)
             answer = (
                 self._of_pick(judged, reporter, others)
                 if pick
@@ -286,7 +302,40 @@ class Reports(Listener):
             self.settle()
         for outcome, count in ended.items():
             self._context.observer.observe_report(outcome, count)
-        return ReportAnswer(**answers, overdue_ms=UNSET)
+        return ReportAnswer(**answers, overdue_ms=UNSET, defer_ms=defer_ms or UNSET)
+
+    def _defer_ms(self, reports: Sequence[Report]) -> dict[str, int]:
+        if not (sums := [one for one in reports if not one.outcome]):
+            return {}
+        self.deferrals.add_load(len(sums), sum([one.deferred_ms for one in sums]))
+        names = {one.service for one in sums}
+        names -= {one.service for one in sums if not one.ok or one.slow or one.error}
+        return {name: ms for name in names if (ms := self.deferrals.defer_ms(name))}
+
+    def _add_calm(
+        self, report: Report, deferred_ms: int, reporter: str, add: AddTraffic | None
+    ) -> bool:
+        """Count successes by the fast path's cache. Return False if it cannot."""
+        service, name, ok = report.service, report.instance, report.ok
+        known = self._targets.get(service)
+        target = (known and known.get(name)) or self._find_target(service, name)
+        if target is None or self._stand_ins or self._keys.get(target.key):
+            return False
+        self.settle()
+        counts = Counts(ok, are_old=report.are_old)
+        self._gatherer.add_at(self._now_s(), target, reporter, counts)
+        if add is not None:
+            sample_ms, first = report.sample_ms, report.first_tries
+            add(
+                service,
+                calls=ok,
+                errors=0,
+                latencies_ms=sample_ms,
+                deferred_ms=deferred_ms,
+            )
+            called = target.key, target.version
+            self._counter.add(*called, ok, 0, sample_ms, first, 0, deferred_ms)
+        return True
 
     def _judged(self, report: Report, instance: Instance | None) -> Report:
         """Leave out the waits that are no evidence."""
@@ -451,7 +500,7 @@ class Reports(Listener):
         return self._attribution.of_name(service, report.instance, named, latency_ms)
 
     def _count_traffic(
-        self, report: Report, add: AddTraffic, named: Instance | None
+        self, report: Report, add: AddTraffic, named: Instance | None, deferred_ms: int
     ) -> None:
         service = self.service_of(report)
         if service is None:
@@ -503,9 +552,12 @@ class Reports(Listener):
             waiting=report.waiting if is_in_use else 0,
             longest_ms=int(report.longest_ms),
             results=report.results if errors else None,
+            deferred_ms=deferred_ms,
         )
         if called and total and is_telling:
-            self._counter.add(*called, total, errors, sample_ms, first, given_up)
+            self._counter.add(
+                *called, total, errors, sample_ms, first, given_up, deferred_ms
+            )
         elif called and (first or given_up):
             self._counter.add(*called, 0, 0, (), first or (), given_up)
 
@@ -580,6 +632,8 @@ class Reports(Listener):
         if report.waiting and self._is_down(key[0]):
             # The callers are stuck, so no new calls will show which instances hang.
             report = replace(report, overdue=report.waiting)
+        if report.are_old and _is_on_trial(instance.breaker):
+            report = replace(report, ok=0, slow=0)
         counts = self._take(key, report, report.key_hash)
         if report.waiting and counts is NOTHING and _is_on_trial(instance.breaker):
             counts = UNREPORTED  # The breaker must not close for lack of callers.
@@ -656,13 +710,14 @@ class Reports(Listener):
         connect_errors = int(report.connect_error * share)
         if not (ok or errors or connect_errors):
             return NOTHING
-        return aggregated(
+        counts = aggregated(
             ok=ok,
             errors=errors,
             connect_errors=connect_errors,
             slow=min(ok, int(report.slow * share)),
             settings=settings,
         )
+        return replace(counts, are_old=True) if report.are_old and ok else counts
 
 
 def _count(report: Report, ended: Counter[str]) -> None:

@@ -32,8 +32,8 @@ from registry.routing.traffic.first_tries import (
     group_of,
 )
 from registry.routing.traffic.instance_rows import packed
-from registry.routing.traffic.latencies import bucket_of, in_whole_calls
-from registry.routing.traffic.meter import RESTS_S
+from registry.routing.traffic.latencies import buckets_of, in_whole_calls
+from registry.routing.traffic.meter import RESTS_S, mean_ms
 from registry.routing.traffic.splits import canary_of
 from registry.state.catalog.commands import (
     InstanceCounts,
@@ -96,6 +96,8 @@ class _Pending(msgspec.Struct, Generic[K], gc=False):
     is_late: bool = False
     # By version; None if the service has no versions to compare.
     first_tries: dict[str, VersionTries] | None = None
+    # For all calls together; see ``CallCounts``.
+    deferred_ms: int = 0
 
     def calls(self) -> int:
         return sum([one.calls for one in self.counts.values()])
@@ -181,6 +183,7 @@ class CallCounter:
         sample_ms: Sequence[float],
         first: Sequence[Tries] | None = None,
         given_up: int = 0,
+        deferred_ms: int = 0,
     ) -> None:
         """Count calls to an instance. ``sample_ms`` has the latencies of some.
 
@@ -205,6 +208,10 @@ class CallCounter:
         row = row or self._new_instance(key, version, calls)
         own.calls += calls
         row.calls += calls
+        if deferred_ms:
+            pending.deferred_ms += calls * deferred_ms
+            if instances := self._instances.get(key[0]):
+                instances.deferred_ms += calls * deferred_ms
         if errors:
             own.errors += errors
             row.errors += errors
@@ -215,8 +222,7 @@ class CallCounter:
             weight = calls / len(sample_ms) if calls > len(sample_ms) else 1
             own.squares += calls * weight
             of_version, of_instance = own.latencies, row.latencies
-            for latency_ms in sample_ms[:calls]:
-                bucket = bucket_of(latency_ms)
+            for bucket in buckets_of(tuple(sample_ms[:calls])):
                 of_version[bucket] = of_version.get(bucket, 0) + weight
                 of_instance[bucket] = of_instance.get(bucket, 0) + weight
 
@@ -272,12 +278,19 @@ class CallCounter:
             since_s = self._releases_s if self._is_released(name) else self._round_s
             step_ms = release.step_ms if release else 0
             pending = self._versions[name] = _Pending(since_s, {}, step_ms)
-            pending.first_tries = {} if self._is_compared(name) else None
+            pending.first_tries = {} if self._has_versions(name) else None
         pending.has_several_versions = bool(pending.counts)
         counts = pending.counts[version] = VersionCounts(version)
         return counts
 
-    def _is_compared(self, name: ServiceName) -> bool:
+    def is_compared(self, name: str) -> bool:
+        """True if the service has routes or several versions."""
+        if (pending := self._versions.get(name := ServiceName(name))) is None:
+            return self._has_versions(name)
+        has_routes = bool(self._catalog.policies.in_force(name).routes)
+        return has_routes or pending.first_tries is not None
+
+    def _has_versions(self, name: ServiceName) -> bool:
         """Decide once for a round, so that all versions are counted alike."""
         if self._catalog.policies.in_force(name).routes:
             return True
@@ -427,8 +440,9 @@ class CallCounter:
         called = tuple([one for one in kept if one.calls or one.given_up])
         if called or (first and self._catalog.rules.rounds_without_calls):
             span_ms, late_ms = self._times_ms(pending)
-            step_ms = pending.step_ms
-            yield ServiceCounts(name, span_ms, step_ms, called, late_ms, first), calls
+            item = ServiceCounts(name, span_ms, pending.step_ms, called, late_ms, first)
+            item.deferred_ms = mean_ms(pending.deferred_ms, all_calls)
+            yield item, calls
 
     def _take_instances(self, name: ServiceName) -> Iterator[_Item]:
         """Keep the instances with the most errors, and then with the most calls."""
@@ -446,10 +460,12 @@ class CallCounter:
         for ((_, host, port), version), counts in kept[:limit]:
             by_version[version].append((host_port(host, port), counts))
         span_ms, late_ms = self._times_ms(pending)
+        deferred_ms = mean_ms(pending.deferred_ms, pending.calls())
         for version, rows in by_version.items():
             for first in range(0, len(rows), ROWS_AT_ONCE):
                 part = rows[first : first + ROWS_AT_ONCE]
                 item = InstanceCounts(name, span_ms, packed(version, part), late_ms)
+                item.deferred_ms = deferred_ms
                 yield item, sum([counts.calls for _, counts in part])
 
     def _is_too_old(self, pending: _Pending[K]) -> bool:

@@ -150,6 +150,7 @@ class LastMinute(Listener):
                 calls = one.calls + one.given_up
                 counts = CallCounts(_NO_KEY, item.span_ms, calls, one.errors)
                 counts.latencies, counts.given_up = one.latencies, one.given_up
+                counts.deferred_ms = item.deferred_ms
                 found[one.version].append(Counted(at_ms, counts))
         return dict(found)
 
@@ -167,9 +168,8 @@ class LastMinute(Listener):
             item = _instances_in(encoded)
             rows = unpacked(item.rows)
             parts[rows.version].append(rows)
-            rounds[rows.version].append(
-                Counted(at_ms, CallCounts(_NO_KEY, item.span_ms))
-            )
+            times = CallCounts(_NO_KEY, item.span_ms, deferred_ms=item.deferred_ms)
+            rounds[rows.version].append(Counted(at_ms, times))
             failed = errors[rows.version]
             columns = zip(rows.addresses, rows.errors, rows.given_up, strict=True)
             for address, count, given_up in columns:

@@ -1,6 +1,8 @@
 """Latencies as a histogram with buckets that grow by a factor. Pure."""
 
+from bisect import bisect
 from collections.abc import Sequence
+from functools import lru_cache, partial
 from itertools import accumulate
 from math import log
 
@@ -25,11 +27,22 @@ def bucket_of(latency_ms: float) -> int:
 BUCKETS = range(bucket_of(MIN_LATENCY_MS), bucket_of(MAX_LATENCY_MS) + 1)
 
 
+# The latencies between the buckets, and the buckets in the same order.
+_BOUNDS_MS = [BUCKET_FACTOR ** (bucket + 0.5) for bucket in BUCKETS[:-1]]
+_place_of, _bucket_at = partial(bisect, _BOUNDS_MS), list(BUCKETS).__getitem__
+
+
+@lru_cache(1)  # A report's sample is added to several histograms in a row.
+def buckets_of(sample_ms: tuple[float, ...]) -> tuple[int, ...]:
+    """Return ``bucket_of`` for each latency, several times faster."""
+    return tuple(map(_bucket_at, map(_place_of, sample_ms)))
+
+
 def add_sample(latencies: Latencies, calls: int, sample_ms: Sequence[float]) -> None:
     """Add calls, of which ``sample_ms`` has the latencies of some."""
-    for latency_ms in sample_ms:
-        bucket = bucket_of(latency_ms)
-        latencies[bucket] = latencies.get(bucket, 0.0) + calls / len(sample_ms)
+    weight = calls / (len(sample_ms) or 1)
+    for bucket in buckets_of(tuple(sample_ms)):
+        latencies[bucket] = latencies.get(bucket, 0.0) + weight
 
 
 def add_latencies(total: Latencies, latencies: Latencies) -> None:

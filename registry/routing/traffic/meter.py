@@ -31,6 +31,7 @@ from registry.routing.traffic.latencies import (
 from registry.routing.traffic.onsets import Onsets
 from registry.routing.traffic.usual import HISTORY_BYTES, UsualCalls
 from registry.selection.hung_calls import WAITING_EACH_S, overdue_after_s
+from registry.selection.report_times import DEFER_S
 from registry.state.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.state.catalog.limits import MAX_DEPENDENCIES
 from registry.state.catalog.machine import Listener
@@ -41,6 +42,7 @@ from registry.wire.traffic import Traffic
 WINDOW_MS = 60_000
 # The counts of all replicas have arrived after this time.
 COMPLETE_MS = int(ROUND_S * 1000) + 1_000
+DEFER_MS = int(DEFER_S * 1000)
 # The total time of a round's pauses. It must fit into the extra second above.
 RESTS_S = 0.5
 # The most commands that a replica writes in a round, and the most that it remembers.
@@ -149,6 +151,7 @@ class TrafficMeter(Listener):
         waiting: int = 0,
         longest_ms: int = 0,
         results: Mapping[str, int] | None = None,
+        deferred_ms: int = 0,
     ) -> None:
         """Count calls as in ``CallCounts``. ``latencies_ms`` is a sample of them."""
         if (counts := self._pending.get((service, client))) is None:
@@ -162,6 +165,7 @@ class TrafficMeter(Listener):
         counts.given_up += given_up
         counts.hung += hung
         counts.timeouts += timeouts
+        counts.deferred_ms += calls * deferred_ms  # A sum until it is written.
         if results or overdue or waiting or longest_ms:
             _add_details(counts, overdue, waiting, longest_ms, results or {})
         add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
@@ -213,6 +217,7 @@ class TrafficMeter(Listener):
         for counts in self._unsent.values():
             if size_bytes > MAX_BYTES:
                 break
+            counts.deferred_ms = mean_ms(counts.deferred_ms, counts.calls)
             items.append(counts)
             size_bytes += len(encode(counts))
         return tuple([self._unsent.pop((one.key, one.source)) for one in items])
@@ -428,6 +433,11 @@ def _slow_in(counts: CallCounts) -> float:
     return sum([n for bucket, n in counts.latencies.items() if bucket >= _SLOW_BUCKET])
 
 
+def mean_ms(total_ms: int, calls: int) -> int:
+    """Return a mean, rounded up."""
+    return -(-total_ms // max(1, calls))
+
+
 def recent_ms(now_ms: int) -> range:
     """Return the times at which a round may have ended if it is to count."""
     return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
@@ -472,6 +482,7 @@ def _add_counts(total: CallCounts, counts: CallCounts) -> None:
     total.given_up += counts.given_up
     total.hung += counts.hung
     total.timeouts += counts.timeouts
+    total.deferred_ms += counts.deferred_ms
     _add_details(
         total, counts.overdue, counts.waiting, counts.longest_ms, counts.results
     )
@@ -502,12 +513,17 @@ def weights_of(
 ) -> list[float]:
     """Return what one call of each round adds to ``per_second``.
 
-    The rounds of replicas overlap, so each counts by its part of the window.
+    The rounds of replicas overlap, so each counts by its part of the window. While
+    callers may keep successes, the window ends so much earlier.
     """
-    end_ms = max(now_ms - COMPLETE_MS, min(at_ms for at_ms, _ in found))
-    begin_ms = max(end_ms - window_ms, min(at_ms - c.span_ms for at_ms, c in found))
+    spans = [(at_ms, c.span_ms + c.deferred_ms) for at_ms, c in found]
+    end_ms = now_ms - COMPLETE_MS
+    if any(c.deferred_ms and at_ms > end_ms - DEFER_MS for at_ms, c in found):
+        end_ms, window_ms = end_ms - DEFER_MS, WINDOW_MS - DEFER_MS
+    end_ms = max(end_ms, min(spans)[0])
+    begin_ms = max(end_ms - window_ms, min(at_ms - span_ms for at_ms, span_ms in spans))
     weights = []
-    for at_ms, counts in found:
-        inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
-        weights.append(1000 * max(0, inside_ms) / counts.span_ms / (end_ms - begin_ms))
+    for at_ms, span_ms in spans:
+        inside_ms = min(at_ms, end_ms) - max(at_ms - span_ms, begin_ms)
+        weights.append(1000 * max(0, inside_ms) / span_ms / (end_ms - begin_ms))
     return weights

@@ -768,6 +768,9 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     results: dict[str, int] = {}
     # Tells apart the unnamed callers that share a token; 0: the rest of them.
     source: int = 0
+    # How long before ``span_ms`` the calls began, on average, as callers had deferred
+    # them. At least 1 if callers may defer the next ones.
+    deferred_ms: int = 0
 
 
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
@@ -837,6 +840,8 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     # The counts of the calls' first tries, by version. Empty if there are no versions
     # to compare. Version 0.4.0 neither writes nor reads this field.
     first_tries: tuple[VersionTries, ...] = ()
+    # As in ``CallCounts``.
+    deferred_ms: int = 0
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
@@ -851,6 +856,7 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
     # has the format.
     rows: bytes
     late_ms: int = 0
+    deferred_ms: int = 0
 
 
 class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):

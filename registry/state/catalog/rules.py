@@ -248,6 +248,8 @@ class SchemaOf:
     # Traffic counts have the calls that still wait, and may have no other calls. They
     # tell apart the callers of a token. A few successes hide no hang.
     overdue_calls = _Gate(15, "calls that hang are noticed without a timeout")
+    # Every replica wakes the callers that defer their successes, and knows their age.
+    deferred_reports = _Gate(15, "a busy replica lets callers report less often")
     # The times of the latest backups are recorded.
     backup_times = _Gate(15, "the doctor notices when regular backups stop")
     # The catalog records whether new instances have made up for failing ones.

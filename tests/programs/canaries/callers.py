@@ -48,12 +48,16 @@ class Caller:
         self._replica = replica
         self._serve = serve
         self.view = View(SERVICE, Freshness(), lambda _: None)
-        reporter = Reporter(self)
+        self.reporter = reporter = Reporter(self)
+        reporter.is_followed = lambda _: self._reporting is Reporting.LIBRARY
+        self.reports = 0
+        replica.callers.append(self)
         trials = Trials(self, reporter, time.monotonic)
         self._calls = Calls(SimpleNamespace(misses=set()), reporter, trials)
 
     def show(self, mirror: Mirror) -> None:
         """Update the view, as the library's feed does."""
+        self.reporter.hurry([SERVICE])
         entries, half_open = mirror.entries(SERVICE), mirror.half_open(SERVICE)
         if len(half_open) != len(self.view.half_open):
             self.view.half_open_s = time.monotonic()
@@ -64,6 +68,7 @@ class Caller:
         self, path: str, body: dict | None, **_: object
     ) -> ReplicaResponse:
         """Stand in for the library's ``Asker``."""
+        self.reports += 1
         if self._reporting is Reporting.RELEASED and body:
             body = _as_released(msgspec.to_builtins(body))
         return ReplicaResponse("", 200, post(self._replica, self._name, path, body))

@@ -22,6 +22,7 @@ from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.record_expiry import EACH_S, RecordExpiry
 from registry.node.routing import Routing
 from registry.protocols.native.messages import report_rules
+from registry.protocols.native.stream.broadcast import CHECK_EVERY_S
 from registry.protocols.native.stream.catch_up import Feed
 from registry.routing.canaries.keeper import planner_of
 from registry.routing.canaries.versions import Versions
@@ -78,6 +79,8 @@ class Replicas(Listener):
             )
             for view in views
         ]
+        for replica in self.each:
+            replica.callers = []
         self._versions = Versions(context, self.each[0].traffic, STRATEGY)
         discovery = Discovery(consensus=consensus, machine=machine)
         self._feed = Feed(context, Watch(machine, consensus, self._clock), discovery)
@@ -107,6 +110,22 @@ class Replicas(Listener):
             if has_states:
                 spawn(replica.traffic.run())
             await asyncio.sleep(10 * self._context.random())
+
+    def make_busy(self, spawn: Callable[[Coroutine], object]) -> None:
+        """Let callers defer their successes. Call it before ``start``."""
+        for replica in self.each:
+            replica.reports.deferrals.busy_per_s = 0
+            spawn(self._ask_for_reports(replica))
+
+    async def _ask_for_reports(self, replica: Routing) -> None:
+        """Stand in for the streams of events."""
+        await asyncio.sleep(3_600 + self._context.random())
+        ended = replica.reports.deferrals.ended
+        while True:
+            await asyncio.sleep(CHECK_EVERY_S)
+            for caller in replica.callers if ended else ():
+                caller.reporter.hurry(ended)
+            ended.clear()
 
     async def _end_old_records(self) -> None:
         """Without this duty, any three crashes would count as a loop for ever."""
@@ -161,14 +180,20 @@ class Replicas(Listener):
 def post(replica: Routing, caller: str, path: str, body: object) -> bytes:
     """Answer a report, or a request for a trial call."""
     if path == "/report":
-        found = report_rules.documents(msgspec.json.encode(body), "application/json")
-        reports = list(report_rules.parsed(found, _refuse_warning))
+        found = report_rules.documents(sent := msgspec.json.encode(body), "")
+        calm = report_rules.successes(sent, "")
+        reports = calm or list(report_rules.parsed(found, _refuse_warning))
         add = partial(replica.traffic.add, client=(caller, "", ""))
-        replica.reports.report(reports, reporter=caller, add_traffic=add)
-        overdue_ms = replica.traffic.overdue_ms(SERVICE)
-        return msgspec.json.encode(
-            {"overdue_ms": {SERVICE: overdue_ms} if overdue_ms else {}}
+        answer = replica.reports.report(
+            reports,
+            reporter=caller,
+            add_traffic=add,
+            may_defer=True,
+            are_calm=bool(calm),
         )
+        if overdue_ms := replica.traffic.overdue_ms(SERVICE):
+            answer = msgspec.structs.replace(answer, overdue_ms={SERVICE: overdue_ms})
+        return msgspec.json.encode(answer)
     instances = parse_qs(path.partition("?")[2])["instance"]
     if (lease := replica.picker.permit_ahead(SERVICE, instances)) is None:
         return b"{}"

@@ -200,4 +200,13 @@ def _all():
         yield f"{name} few odd", replace(case, callers=5)
 
 
+def _deferred(name, case):
+    """A case keeps its limit if the callers defer. Adaptive ones would add little."""
+    trouble, callers, *rest = name.removeprefix("recovers ").split()
+    is_plain = "adaptive" not in rest and trouble not in OVERLOADED
+    if is_plain and callers in ("busy", "quiet", "few") and case.has_registry:
+        yield f"deferred {name}", replace(case, defers=True)
+
+
 CASES = dict(_all())
+CASES |= {n: c for name, case in CASES.items() for n, c in _deferred(name, case)}

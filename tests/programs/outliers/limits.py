@@ -43,7 +43,7 @@ class Limit(NamedTuple):
 
 
 def limit_of(name):
-    trouble, callers, *rest = name.split()
+    trouble, callers, *rest = name.removeprefix("deferred ").split()
     if trouble == "recovers":
         return Limit(f"s beyond {BACK_WITHIN_S:g} s", 0, _late_s)
     if trouble in OVERLOADED or trouble == "three-of-four":

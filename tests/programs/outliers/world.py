@@ -67,6 +67,8 @@ class Case:
     reporting: Reporting = Reporting.LIBRARY
     policy: dict = field(default_factory=dict)
     has_registry: bool = True
+    # If True, the replicas are busy, and the callers defer their successes.
+    defers: bool = False
     # The first instance is an elected leader, and gets all calls.
     has_leader: bool = False
     # If True, an instance works on one call at a time.
@@ -168,9 +170,10 @@ class _World:
     async def run(self):
         case = self._case
         await self._set_up()
-        await asyncio.sleep(-BEFORE_S - self._now_s())
+        before_s = BEFORE_S * (3 if case.defers else 1)
+        await asyncio.sleep(-before_s - self._now_s())
         self._spawn(self._call(self._callers, case.calls_per_s))
-        await asyncio.sleep(BEFORE_S)
+        await asyncio.sleep(before_s)
         if case.broken_per_s:
             self._spawn(
                 self._call([self._broken], case.broken_per_s, case.broken_for_s)
@@ -216,6 +219,8 @@ class _World:
                 parsed(document, SERVICE),
             )
             await policies.put(SERVICE, policy, deadline_s=time.monotonic() + 1)
+        if self._case.defers:
+            self._replicas.make_busy(self._spawn)
         await self._replicas.start(self._spawn)
 
     async def _add(self, process, after_s=0):

@@ -28,7 +28,7 @@ from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
 from registry.routing.canaries.versions import Versions
 from registry.routing.traffic.latencies import short
-from registry.routing.traffic.meter import COMPLETE_MS, Counted, per_second
+from registry.routing.traffic.meter import COMPLETE_MS, DEFER_MS, Counted, per_second
 from registry.routing.traffic.splits import canary_of
 from registry.state.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.state.catalog.machine import Listener
@@ -175,7 +175,8 @@ class LastHour(Listener):
             for counts in item.versions:
                 if (version := self._version(item.service, counts.version)) is not None:
                     version.calls = calls = version.calls or Minutes()
-                    calls.add(counts, at_ms - item.span_ms, at_ms, self._known_ms)
+                    begin_ms = at_ms - item.span_ms - item.deferred_ms
+                    calls.add(counts, begin_ms, at_ms, self._known_ms)
 
     def _version(self, name: str, version: str) -> _Version | None:
         """Return the record of a version; None if there is no room for a new one."""
@@ -372,7 +373,8 @@ def _ratios(parts: list[float], calls: list[float]) -> list[float | None]:
 
 
 def _late_ms(one: Counted) -> int:
-    return max(0, one.counts.span_ms - COMPLETE_MS)
+    deferred_ms = DEFER_MS if one.counts.deferred_ms else 0
+    return max(0, one.counts.span_ms - COMPLETE_MS) + deferred_ms
 
 
 def _note_listed(version: _Version, minute: int, listed: int) -> None:

@@ -102,7 +102,21 @@ class ReportApi(Endpoints):
         ):
             return _ONE_ACCEPTED
         request[parse.BODY] = body  # The log of refusals looks there for the service.
-        take = partial(taken.report, reporter=reporter, add_traffic=add_traffic)
+        content_type = request.headers.get("Content-Type", "").partition(";")[0]
+        content_type = content_type.strip().lower()
+        calm = report_rules.successes(body, content_type)
+        take = partial(
+            taken.report,
+            reporter=reporter,
+            add_traffic=add_traffic,
+            may_defer=True,
+            are_calm=bool(calm),
+        )
+        is_short = self._has_caught_up and 0 < len(calm) <= SLICE
+        if is_short and all(
+            _is_permitted(request, n) for n in {c.service for c in calm}
+        ):
+            return self._answered(take(calm), calm)
         if (
             is_single
             and (one := _single(line)) is not None
@@ -112,11 +126,10 @@ class ReportApi(Endpoints):
             )
         ):
             return self._answered(take((one,)), (one,))
-        content_type = request.headers.get("Content-Type", "").partition(";")[0]
-        found = report_rules.documents(body, content_type.strip().lower())
+        found = [] if calm else report_rules.documents(body, content_type)
         reports: list[Report] = []
         refused: set[str] = set()
-        checked = report_rules.parsed(found, partial(warn, request))
+        checked = calm or report_rules.parsed(found, partial(warn, request))
         lane = context.pacer.lane("reports")
         # A report with all groups of keys takes as long as five others.
         size = SLICE // 5 if b"key_hash" in body else SLICE
@@ -133,7 +146,7 @@ class ReportApi(Endpoints):
             warn(request, f"some reports were ignored: {error.detail}")
         await context.reach()
         self._has_caught_up = True
-        answer = ReportAnswer(ignored=len(found) - len(reports))
+        answer = ReportAnswer(ignored=len(calm or found) - len(reports))
         async for part in lane.slices(reports, size):
             answer += take(part)
         return self._answered(answer, reports)

@@ -28,6 +28,7 @@ from registry.protocols.native.messages.parameters import (
 )
 from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
+from registry.selection.report_times import DEFERS_HEADER
 from registry.state.catalog import limits
 from registry.state.catalog.commands import Key
 from registry.state.keys.limits import MAX_KEY_BYTES
@@ -385,6 +386,11 @@ POLICIES = Header(
     STRING,
     "`1` if the client follows policies. A stream then sends them, and an empty list"
     " does not count as a failed look-up if the service has a failover",
+)
+DEFERS = Header(
+    DEFERS_HEADER,
+    STRING,
+    "`1` adds the events `report`: a service fails, so its `defer_ms` is over",
 )
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
 # What JavaScript makes of a variable that has no id yet.

@@ -53,7 +53,7 @@ MAX_INSTANCE_LENGTH = limits.MAX_HOST_LENGTH + 6
 # The calls that one report may count for each outcome.
 MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
-MAX_WINDOW_MS = 3_600_000
+MAX_WINDOW_MS, MAX_DEFERRED_MS = 3_600_000, 60_000
 MAX_SAMPLE = 100
 # One for each group of keys, and one for the calls without a key.
 MAX_FIRST_TRIES = GROUPS + 1
@@ -198,6 +198,14 @@ _MANY_CALLS: Table = (
     ),
     Field("excused", _COUNT, "How many failed or hung calls breakers should ignore"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
+    Field(
+        "deferred_ms",
+        integer(0, MAX_DEFERRED_MS),
+        "After `defer_ms`: the time over which these calls were collected, minus 5 s",
+    ),
+    Field(
+        "are_old", FLAG, "Whether the last of the deferred successes is over 5 s old"
+    ),
     Field("key_hash", _KEY_HASH.kind, "If all these calls had one key", unset=_EMPTY),
     _SAMPLE,
     Field(
@@ -254,6 +262,64 @@ def success(line: bytes) -> Success | None:
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None
     return sent if sent.instance.isprintable() and " " not in sent.instance else None
+
+
+_Count = Annotated[int, msgspec.Meta(ge=1, le=MAX_CALLS)]
+_Name = Annotated[
+    str, msgspec.Meta(max_length=limits.MAX_NAME_LENGTH, pattern=r"^[!-~]+\Z")
+]
+_Latency = Annotated[float, msgspec.Meta(ge=0, le=MAX_LATENCY_MS)]
+
+
+class _Passed(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    calls: Annotated[int, msgspec.Meta(ge=0, le=MAX_CALLS)]
+    has_status: bool = False
+
+
+class _Successes(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    service: _Name
+    instance: _Name
+    ok: _Count
+    first_tries: tuple[_Passed]
+    sample_ms: Annotated[tuple[_Latency, ...], msgspec.Meta(max_length=MAX_SAMPLE)] = ()
+    deferred_ms: Annotated[int, msgspec.Meta(ge=0, le=MAX_DEFERRED_MS)] = 0
+    are_old: bool = False
+
+
+class _Calm(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    reports: Annotated[list[_Successes], msgspec.Meta(max_length=MAX_REPORTS)]
+
+
+_decode_calm = msgspec.json.Decoder(_Calm).decode
+
+
+def successes(body: bytes, content_type: str) -> list[Report]:
+    """Parse the library's usual report, of quick successes, in one typed step.
+
+    The result is the same as that of ``parsed``, or else empty.
+    """
+    if content_type == NDJSON:
+        return []
+    try:
+        sent = _decode_calm(body)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return []
+    return [
+        Report(
+            service=one.service,
+            instance=one.instance,
+            ok=one.ok,
+            deferred_ms=one.deferred_ms,
+            are_old=one.are_old,
+            sample_ms=one.sample_ms,
+            first_tries=[
+                Tries(t.calls, has_status=t.has_status)
+                for t in one.first_tries
+                if t.calls
+            ],
+        )
+        for one in sent.reports
+    ]
 
 
 def documents(body: bytes, content_type: str) -> list[tuple[str, object]]:

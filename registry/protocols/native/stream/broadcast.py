@@ -8,6 +8,7 @@ change at once, while very many get several changes together, and no turn is lon
 
 import asyncio
 from collections import Counter
+from collections.abc import Iterable
 
 import structlog
 
@@ -23,6 +24,7 @@ from registry.protocols.native.stream.event_text import (
     event_id,
     keep_alive,
     members_event,
+    report_event,
 )
 from registry.protocols.native.stream.link_news import LinkNews
 from registry.protocols.native.stream.policy_source import PolicySource
@@ -31,7 +33,7 @@ from registry.support.names.member_list import tag_of
 from registry.support.names.remote_names import is_among
 
 KEEP_ALIVE_S = 15.0
-# How often to check whether the leader is silent, and whether links are current.
+# How often to check for a silent leader, late links, and services that begin to fail.
 CHECK_EVERY_S = 1.0
 # Streams learn of a leader that is silent for longer. An election ends sooner.
 SILENT_MS = 3_000
@@ -53,7 +55,9 @@ class Broadcast:
         discovery: Discovery,
         source: EventSource,
         policies: PolicySource,
+        failing: dict[str, None] | None,
     ) -> None:
+        self._failing = failing
         self._watch = watch
         self._discovery = discovery
         self._clock = context.clock
@@ -132,6 +136,7 @@ class Broadcast:
                 await self._send_age(again=is_keep_alive)
                 if is_keep_alive or self._clock.now_s() >= check_s:
                     check_s = self._clock.now_s() + CHECK_EVERY_S
+                    await self._ask_for_reports()
                     await self._send_link_ages(again=is_keep_alive)
                     await self._send_members(again=is_keep_alive)
         except Exception:
@@ -191,9 +196,9 @@ class Broadcast:
             events[name] = [*plain.get(name, ()), (indexes[name], event)]
         return plain, events
 
-    def _wanting(self, events: Events) -> list[Stream]:
+    def _wanting(self, names: Iterable[str]) -> list[Stream]:
         found: dict[Stream, None] = {}
-        for name in (None, *events):
+        for name in (None, *names):
             found |= self._by_name.get(name, {})
         return list(found)
 
@@ -231,6 +236,16 @@ class Broadcast:
                 stream.write(message)
                 stream.knows_silence = is_silent
         self._has_sent_age = any(stream.knows_silence for stream in self._present)
+
+    async def _ask_for_reports(self) -> None:
+        while self._failing:
+            name, _ = self._failing.popitem()
+            event = report_event(name)
+            async for stream in self._lane.paced(self._wanting([name])):
+                is_wanted = stream.defers and (stream.names or stream.wants(name))
+                if is_wanted and stream in self._present:
+                    stream.write(event)
+            await self._lane.pause()
 
     async def _send_link_ages(self, *, again: bool) -> None:
         if not (self._has_late_links or self._links.is_any_late()):

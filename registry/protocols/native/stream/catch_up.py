@@ -68,13 +68,15 @@ class Feed:
         discovery: Discovery,
         sees: Sees = sees_all,
         since_s: SinceOf = lambda _: None,
+        failing: dict[str, None] | None = None,
     ) -> None:
+        """``failing`` gets the services that begin to fail, and is emptied here."""
         self._watch = watch
         self._discovery = discovery
         self._source = EventSource(discovery, context.pacer, sees)
         self._policies = PolicySource(context, since_s)
         self._broadcast = Broadcast(
-            context, watch, discovery, self._source, self._policies
+            context, watch, discovery, self._source, self._policies, failing
         )
         self._streams: dict[Stream, None] = {}
         self._is_stopping = False

@@ -42,6 +42,7 @@ class Stream:
         "_span",
         "at",
         "datacenters",
+        "defers",
         "events",
         "knows_silence",
         "late_links",
@@ -81,6 +82,8 @@ class Stream:
         self.late_links: frozenset[str] = frozenset()
         # The tag of the members that the client knows; empty if it wants no news.
         self.members_tag = ""
+        # Whether the client may keep the successes of its calls for long.
+        self.defers = False
         # Why the stream has ended.
         self.reason = ""
         self._span: asyncio.Timeout | None = None

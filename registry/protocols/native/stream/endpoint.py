@@ -140,6 +140,7 @@ class EventsApi(Endpoints):
             context.discovery,
             lambda _: context.gate.is_open,
             context.slow_start.since_s,
+            context.reports.deferrals.ended,
         )
         self._defaults = context.config.load_balancing.defaults.header()
         context.metrics.register_source(self.counters)
@@ -169,6 +170,7 @@ class EventsApi(Endpoints):
             options.USES,
             options.MEMBERS,
             options.POLICIES,
+            options.DEFERS,
             *options.RESUMED,
             *options.NEVER_STALE,
         ),
@@ -195,6 +197,7 @@ class EventsApi(Endpoints):
             wire, names, at, wants_policies=follows, datacenters=added, part=part
         )
         stream.members_tag = request.headers.get(options.MEMBERS.name, "")
+        stream.defers = request.headers.get(options.DEFERS.name) == "1"
         with self._context.watchers.admitted(request, wire, wire.judge):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)

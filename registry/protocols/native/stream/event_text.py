@@ -190,6 +190,11 @@ def members_event(text: str) -> Block:
     return Block(_event("members", {"members": text}) + b"\n")
 
 
+def report_event(name: str) -> Block:
+    """Return the event that asks a service's callers for their deferred successes."""
+    return Block(_event("report", {"service_name": name}) + b"\n")
+
+
 def end_event(reason: str) -> Block:
     """Return the last event of a stream that the registry ends."""
     return Block(_event("end", {"reason": reason}) + b"\n")

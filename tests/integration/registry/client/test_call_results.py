@@ -26,9 +26,7 @@ def counted(monkeypatch):
     """All calls, their errors, and the first tries, for each report."""
     found = []
 
-    def add(
-        _counter, _key, _version, calls, errors, _sample_ms, first=None, given_up=0
-    ):
+    def add(_counter, _key, _version, calls, errors, _sample_ms, first=None, *_):
         found.append((calls, errors, [one[:5] for one in first]))
 
     monkeypatch.setattr(CallCounter, "add", add)

@@ -105,6 +105,7 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
         waiting=0,
         longest_ms=0,
         results={"5xx": 1},
+        deferred_ms=0,
     )
 
 

@@ -175,3 +175,58 @@ def test_entry_has_a_key_hash_only_if_all_its_calls_had_that_key() -> None:
     assert hashes(("success", "ann")) == [ann]
     assert hashes(("success", "bob"), ("error", "ann"), ("hung", "ann")) == [0, ann]
     assert hashes(("error", "ann"), ("error", "bob"), ("error", "ann")) == [0]
+
+
+def deferring() -> tuple[Tally, float]:
+    """Return a tally with a deferred success at 1 s, and the end of the deferral."""
+    tally = Tally()
+    tally._phase_s = 0.0
+    counted(tally, "success", now_s=0.0)
+    tally.take()
+    tally.defer("billing", 20.0, 0.0)
+    counted(tally, "success", now_s=1.0)
+    return tally, 20.0
+
+
+def test_deferred_successes_stay_out_of_the_reports_of_other_services() -> None:
+    tally, ends_s = deferring()
+    tally.count("shop", A, "success", 2.0, took_s=0.001, is_slow=False)
+    assert tally.due_s == 2.0 + SUCCESS_S
+    assert [one.service for one in tally.take(tally.due_s)] == ["shop"]
+    assert tally.due_s == ends_s
+    assert tally.take(ends_s) == [
+        Counts("billing", A, ok=1, deferred_ms=15_000, are_old=True, sample_ms=[1])
+    ]
+
+
+@pytest.mark.parametrize("outcome", ["timeout", "error", "given_up"])
+def test_any_other_outcome_ends_a_deferral(outcome: str) -> None:
+    tally, _ = deferring()
+    counted(tally, outcome, now_s=2.0)
+    tally.defer("billing", 20.0, 2.0)  # A late response does not bring it back.
+    assert tally.due_s in (2.0 + FAILURE_S, 2.0 + SUCCESS_S)
+    assert tally.take(2.0 + SUCCESS_S)[0].ok == 1
+
+
+def test_a_call_to_an_unreported_instance_ends_a_deferral() -> None:
+    tally, _ = deferring()
+    tally.count("billing", "new:80", "success", 2.0, took_s=0.001, is_slow=False)
+    assert tally.due_s == 2.0 + SUCCESS_S
+    assert len(tally.take(tally.due_s)) == 2
+
+
+@pytest.mark.parametrize(("instances", "each"), [(3, 32), (10, 10), (50, 4)])
+def test_deferred_instances_share_a_sample(instances: int, each: int) -> None:
+    tally = Tally()
+    tally._phase_s = 0.0
+    for now_s in (0.0, 20.0):
+        for n in range(40 * instances):
+            address = f"host:{n % instances}"
+            tally.count("billing", address, "success", 1.0, took_s=0.1, is_slow=False)
+        report = tally.take(now_s)
+        tally.defer("billing", 20.0, 0.0)
+    assert [(one.ok, len(one.sample_ms)) for one in report] == [(40, each)] * instances
+
+
+def test_the_last_report_has_the_deferred_successes() -> None:
+    assert deferring()[0].take(2.0, is_last=True)[0].ok == 1

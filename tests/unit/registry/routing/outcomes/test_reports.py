@@ -1,10 +1,10 @@
 """Each report counts once, for the right instance and epoch."""
 
 import asyncio
-from dataclasses import replace
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
 from bench.fakes.clock import LoopClock
 from registry.model import BreakerState, ServiceId
