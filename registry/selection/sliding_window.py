@@ -18,6 +18,8 @@ from registry.selection.results import OK
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.policies.policy import Window, WindowType
 
+# Twice as many have a name if their calls fail. Among OTHERS, a broken caller would
+# escape the limit on its weight.
 MAX_REPORTERS = 16
 # All further reporters together have this name.
 OTHERS = "others"
@@ -131,7 +133,8 @@ class SlidingWindow:
         failed, slow = failures / added.calls, counts.slow / added.calls
         self.failed_lately += weight * (failed - self.failed_lately)
         self.bad_lately += weight * (failed + slow - self.bad_lately)
-        if reporter not in self._sums and len(self._sums) >= MAX_REPORTERS:
+        most = MAX_REPORTERS * (2 if failures else 1)
+        if reporter not in self._sums and len(self._sums) >= most:
             reporter = OTHERS
         bucket = self._bucket(now_s)
         bucket.calls += added.calls

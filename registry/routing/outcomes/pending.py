@@ -31,6 +31,7 @@ MAX_TALLIES = 400_000
 # the oldest is dropped.
 MAX_PICKS = 10_000
 # The most reporters in one window. All further reporters count together as OTHERS.
+# Twice as many have a name if their calls fail, so that a broken caller stands out.
 MAX_REPORTERS = 8
 OTHERS = "others"
 
@@ -70,8 +71,8 @@ class PendingWindow:
     A new window replaces this one when the breaker has a transition (a new epoch), or
     the policy's window settings change.
 
-    Invariant: all buckets together name at most ``MAX_REPORTERS`` reporters, plus
-    OTHERS.
+    Invariant: all buckets together name at most twice ``MAX_REPORTERS`` reporters,
+    plus OTHERS.
     """
 
     __slots__ = (
@@ -121,7 +122,7 @@ class PendingWindow:
             self._buckets.append(bucket)
             self._reporters = set(self._names())
         if reporter not in self._reporters:
-            if len(self._reporters) < MAX_REPORTERS:
+            if len(self._reporters) < MAX_REPORTERS * (2 if fails(counts) else 1):
                 self._reporters.add(reporter)
             else:
                 reporter = OTHERS
@@ -232,9 +233,9 @@ class PendingWindow:
         tallies = [t for b in self._buckets for t in b.tallies.values()]
         self._failing = [tally for tally in tallies if tally.trailing]
         names = self._names()
-        self._reporters = set(names[:MAX_REPORTERS])
+        self._reporters = set(names[: 2 * MAX_REPORTERS])
         for bucket in self._buckets:
-            for name in names[MAX_REPORTERS:]:
+            for name in names[2 * MAX_REPORTERS :]:
                 if (extra := bucket.tallies.pop(name, None)) is not None:
                     bucket.tallies.setdefault(OTHERS, Tally()).add(extra)
 

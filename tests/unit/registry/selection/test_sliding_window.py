@@ -175,6 +175,16 @@ def test_further_reporters_count_together() -> None:
     assert len(window._sums) == MAX_REPORTERS + 1
 
 
+def test_a_failing_reporter_is_named_among_many_healthy_ones() -> None:
+    window = SlidingWindow(TIME)
+    for n in range(100):
+        window.add(f"r{n}", Counts(ok=1), 0.0)
+    window.add("broken", Counts(errors=500), 0.0)
+
+    assert window.reporters_with(0.1) == ["broken"]
+    assert window.fair_total(0.0).failures == pytest.approx(99)
+
+
 def test_reporters_without_calls_in_the_window_are_dropped() -> None:
     window = SlidingWindow(TIME)
     for n in range(MAX_REPORTERS):

@@ -83,6 +83,15 @@ def test_reporters_beyond_the_bound_are_counted_together() -> None:
     assert pending.tallies == MAX_REPORTERS + 1
 
 
+def test_a_failing_reporter_is_named_among_many_healthy_ones() -> None:
+    pending = PendingWindow(0, TIME)
+    for number in range(100):
+        pending.add(f"10.1.0.{number}", OK, 1.0)
+    pending.add(ANN, ERROR, 1.0)
+
+    assert [i.reporter for i in pending.items(KEY, 0) if i.counts.errors] == [ANN]
+
+
 def test_a_reporter_outside_the_window_frees_its_place() -> None:
     pending = PendingWindow(0, TIME)
     for number in range(MAX_REPORTERS):
@@ -132,7 +141,7 @@ def test_returned_buckets_are_merged(window: Window) -> None:
     assert sum(c.ok for c in told) == 1
     assert sum(c.errors for c in told) == 199
     assert most <= 10 * (MAX_REPORTERS + 1)
-    assert len(told) <= MAX_REPORTERS + 1
+    assert len(told) <= 2 * MAX_REPORTERS + 1
 
 
 def test_beyond_the_bound_the_oldest_instance_is_dropped() -> None:
