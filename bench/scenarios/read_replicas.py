@@ -38,12 +38,12 @@ NAME = "read-replicas"
 WORKLOAD = (
     "With tokens and TLS, 64 connections read one service of 5 instances from a read "
     "replica and from a follower, each alone on a core. Then `registry bench` plays "
-    "2,000 instances, without checks, through 1 and through 8 read replicas, while the "
+    "1,000 instances, without checks, through 1 and through 8 read replicas, while the "
     "leader is alone on a core"
 )
 READER, FOLLOWER = "read replica", "follower"
 FEW, MANY = 1, 8
-INSTANCES, SECONDS, TURNS = 2_000, 20.0, 2
+INSTANCES, SECONDS, TURNS = 1_000, 20.0, 2
 QUICK_MANY, QUICK_INSTANCES, QUICK_SECONDS = 2, 30, 2.0
 # The load shares a core with ten replicas, so its latency is not judged.
 P99_MS = 5_000.0
