@@ -8,16 +8,16 @@
 #include <sys/uio.h>
 #include <time.h>
 
-enum { DESCRIPTORS = 65536, SECOND_NS = 1000000000 };
+constexpr int DESCRIPTORS = 65536;
 static struct file *opened[DESCRIPTORS]; /* those that are ours */
 
 static struct file *of(int fd) {
-  return fd >= 0 && fd < DESCRIPTORS ? opened[fd] : NULL;
+  return fd >= 0 && fd < DESCRIPTORS ? opened[fd] : nullptr;
 }
 
 static int note_open(int fd, const char *path) {
   if (fd >= 0 && fd < DESCRIPTORS)
-    opened[fd] = is_ours(path) ? met(fd, path) : NULL;
+    opened[fd] = is_ours(path) ? met(fd, path) : nullptr;
   return fd;
 }
 
@@ -26,7 +26,7 @@ static int note_open(int fd, const char *path) {
     NEXT(name);                                                       \
     va_list rest;                                                     \
     va_start(rest, flags);                                            \
-    int has_mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE; \
+    bool has_mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE; \
     mode_t mode = has_mode ? va_arg(rest, mode_t) : 0;                \
     va_end(rest);                                                     \
     return note_open(next_##name(path, flags, mode), path);           \
@@ -36,13 +36,13 @@ OPEN(open64)
 
 int close(int fd) {
   NEXT(close);
-  if (of(fd)) opened[fd] = NULL;
+  if (of(fd)) opened[fd] = nullptr;
   return next_close(fd);
 }
 
 int rename(const char *from, const char *to) {
   NEXT(rename);
-  int ours = is_ours(from);
+  bool ours = is_ours(from);
   if (ours) hold();
   int result = next_rename(from, to);
   if (ours) release();
@@ -51,7 +51,7 @@ int rename(const char *from, const char *to) {
 
 int unlink(const char *path) {
   NEXT(unlink);
-  int ours = is_ours(path);
+  bool ours = is_ours(path);
   if (ours) hold();
   int result = next_unlink(path);
   if (ours) release();
@@ -60,7 +60,7 @@ int unlink(const char *path) {
 
 /* -- writes */
 
-static int is_refused(const struct file *file) {
+static bool is_refused(const struct file *file) {
   int64_t error = file && control ? control->write_errno : 0;
   if (error) errno = (int)error;
   return error != 0;
@@ -167,7 +167,7 @@ SYNC(fdatasync)
 int clock_gettime(clockid_t clock, struct timespec *at) {
   NEXT(clock_gettime);
   int result = next_clock_gettime(clock, at);
-  int is_wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
+  bool is_wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
   if (!result && is_wall && control && control->clock_ns) {
     int64_t ns = (int64_t)at->tv_sec * SECOND_NS + at->tv_nsec + control->clock_ns;
     *at = (struct timespec){ns / SECOND_NS, ns % SECOND_NS};

@@ -26,7 +26,8 @@
 
 #pragma GCC visibility push(hidden) /* only the calls are to be seen */
 
-static const off_t END = INT64_MAX;
+constexpr off_t END = INT64_MAX;
+constexpr int64_t SECOND_NS = 1'000'000'000;
 
 struct control {
   int64_t clock_ns;    /* added to the wall clock */
@@ -37,17 +38,17 @@ struct control {
 
 struct file; /* one inode, whatever it is called */
 
-/* NULL: nothing is asked of us. */
+/* nullptr: nothing is asked of us. */
 extern const volatile struct control *control;
 
 /* Abort if the bed is broken: nobody may take that for a fault of the product. */
-void need(int holds, const char *what);
+void need(bool holds, const char *what);
 
 /* Where the shadow keeps something (of an inode, if not 0). */
 const char *in_shadow(char *path, const char *kind, ino_t inode);
 
 /* Whether a path is the data directory, or a file right in it. */
-int is_ours(const char *path);
+bool is_ours(const char *path);
 
 /* The file, or directory, that has just been opened under a path of ours. */
 struct file *met(int fd, const char *path);
@@ -66,7 +67,7 @@ void release(void);
 #pragma GCC visibility pop
 
 /* The function of that name which we stand before. */
-#define NEXT(name)                      \
-  static __typeof__(name) *next_##name; \
-  if (!next_##name)                     \
-  next_##name = (__typeof__(name) *)dlsym(RTLD_NEXT, #name)
+#define NEXT(name)                  \
+  static typeof(name) *next_##name; \
+  if (!next_##name)                 \
+  next_##name = (typeof(name) *)dlsym(RTLD_NEXT, #name)

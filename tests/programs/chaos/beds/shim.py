@@ -1,7 +1,7 @@
 """A disk that forgets and fails, and a clock that is wrong, for one process.
 
 A library of ours (`shim.h` says how it works) is compiled when it is needed, and is
-preloaded by the process. Needs Linux and a C compiler, no root.
+preloaded by the process. Needs Linux and a compiler for C23, no root.
 """
 
 import os
@@ -17,7 +17,7 @@ from tests.programs.chaos.bed import BedFailed
 
 HERE = Path(__file__).parent
 SOURCES = ("shim.c", "shim_shadow.c")
-FLAGS = ("-Wall", "-Werror", "-O2", "-shared", "-fPIC")
+FLAGS = ("-std=c23", "-Wall", "-Werror", "-O2", "-shared", "-fPIC")
 COMPILE_S = 60.0
 NS = 1e9
 PIECE_BYTES = 1024 * 1024

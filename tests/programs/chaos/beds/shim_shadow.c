@@ -13,7 +13,8 @@
 /* What one sync is to make durable: as it was when that sync began. */
 struct taken {
   off_t from, to, size; /* the content is kept of what may have changed only */
-  int content, is_done;
+  int content;
+  bool is_done;
   struct taken *next;
 };
 
@@ -24,7 +25,7 @@ struct file {
   struct file *next;
 };
 
-enum { PIECE = 256 * 1024, SECOND_NS = 1000000000 };
+constexpr off_t PIECE = 256 * 1024;
 
 const volatile struct control *control;
 static const char *data_path, *shadow_path;
@@ -32,7 +33,7 @@ static size_t data_length;
 static struct file directory, *files;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
-void need(int holds, const char *what) {
+void need(bool holds, const char *what) {
   if (holds) return;
   perror(what); /* the bed is broken: this is no fault of the product */
   abort();
@@ -46,20 +47,20 @@ const char *in_shadow(char *path, const char *kind, ino_t inode) {
   return path;
 }
 
-__attribute__((constructor)) static void begin(void) {
+[[gnu::constructor]] static void begin(void) {
   char path[PATH_MAX];
   data_path = getenv("FAULT_DATA"), shadow_path = getenv("FAULT_SHADOW");
   if (!data_path || !shadow_path) return;
   data_length = strlen(data_path);
   int fd = open(in_shadow(path, "control", 0), O_RDONLY | O_CLOEXEC);
   need(fd >= 0, path);
-  void *at = mmap(NULL, sizeof *control, PROT_READ, MAP_SHARED, fd, 0);
+  void *at = mmap(nullptr, sizeof *control, PROT_READ, MAP_SHARED, fd, 0);
   need(at != MAP_FAILED, "mmap");
   close(fd);
   control = at;
 }
 
-int is_ours(const char *path) {
+bool is_ours(const char *path) {
   return control && !strncmp(path, data_path, data_length) &&
          (!path[data_length] ||
           (path[data_length] == '/' && !strchr(path + data_length + 1, '/')));
@@ -73,9 +74,9 @@ static struct file *known(ino_t inode) {
   struct file *file = files;
   while (file && file->inode != inode) file = file->next;
   if (!file) {
-    need((file = calloc(1, sizeof *file)) != NULL, "calloc");
+    need((file = calloc(1, sizeof *file)) != nullptr, "calloc");
     /* What an earlier process left unsynced is unknown: all of it, perhaps. */
-    *file = (struct file){inode, 0, END, NULL, files};
+    *file = (struct file){inode, 0, END, nullptr, files};
     files = file;
   }
   return file;
@@ -84,16 +85,16 @@ static struct file *known(ino_t inode) {
 struct file *met(int fd, const char *path) {
   struct stat status;
   char held[PATH_MAX], synced[PATH_MAX];
-  struct file *file = NULL;
+  struct file *file = nullptr;
   int error = errno;
   need(!fstat(fd, &status), "fstat");
   if (S_ISDIR(status.st_mode)) return &directory;
-  if (!S_ISREG(status.st_mode)) return NULL;
+  if (!S_ISREG(status.st_mode)) return nullptr;
   hold();
   file = known(status.st_ino);
   if (!link(path, in_shadow(held, "held", status.st_ino))) { /* it is new */
     file->from = 0, file->to = END;
-    for (struct taken *of = file->taken; of; of = of->next) of->is_done = 1;
+    for (struct taken *of = file->taken; of; of = of->next) of->is_done = true;
     int empty = creat(in_shadow(synced, "synced", status.st_ino), 0600);
     need(empty >= 0, synced);
     close(empty);
@@ -113,7 +114,7 @@ static void put(int out, const char *piece, size_t count, off_t at) {
   const struct timespec moment = {0, SECOND_NS / 50};
   for (int left = 100; pwrite(out, piece, count, at) != (ssize_t)count; left--) {
     need(left && errno == ENOSPC, "copy");
-    nanosleep(&moment, NULL);
+    nanosleep(&moment, nullptr);
   }
 }
 
@@ -142,10 +143,10 @@ static void copy_sparse(int in, int out, off_t from, off_t to) {
   }
 }
 
-static int pause_for(const struct timespec *slow) {
-  if (!slow->tv_sec && !slow->tv_nsec) return 0;
-  nanosleep(slow, NULL);
-  return 1;
+static bool pause_for(const struct timespec *slow) {
+  if (!slow->tv_sec && !slow->tv_nsec) return false;
+  nanosleep(slow, nullptr);
+  return true;
 }
 
 /* A slow sync leaves the real disk out. Other programs can delay that disk by seconds,
@@ -158,14 +159,14 @@ static int sync_or_pause(int fd, int (*sync)(int), const struct timespec *slow) 
 static void take(struct file *file, struct taken *taken) {
   char path[PATH_MAX];
   struct stat status;
-  *taken = (struct taken){file->from, file->to, 0, -1, 0, NULL};
+  *taken = (struct taken){file->from, file->to, 0, -1, false, nullptr};
   file->from = END, file->to = 0;
   struct taken **last = &file->taken;
   while (*last) last = &(*last)->next;
   *last = taken;
   int in = open(in_shadow(path, "held", file->inode), O_RDONLY | O_CLOEXEC);
   if (in < 0) { /* removed, and that is durable */
-    taken->is_done = 1;
+    taken->is_done = true;
     return;
   }
   need(!fstat(in, &status), path);
@@ -184,7 +185,7 @@ static void take(struct file *file, struct taken *taken) {
 static void keep(const struct file *file, struct taken *taken) {
   char path[PATH_MAX];
   if (taken->is_done) return;
-  taken->is_done = 1;
+  taken->is_done = true;
   int out = open(in_shadow(path, "synced", file->inode), O_WRONLY | O_CLOEXEC);
   if (out < 0 && errno == ENOENT) return; /* removed meanwhile, and that is durable */
   need(out >= 0, path);
@@ -216,19 +217,19 @@ static int sync_content(struct file *file, int fd, int (*sync)(int),
 
 static void list_names(FILE *list) {
   DIR *entries = opendir(data_path);
-  need(entries != NULL, data_path);
+  need(entries != nullptr, data_path);
   for (struct dirent *entry; (entry = readdir(entries));)
     if (strcmp(entry->d_name, ".") && strcmp(entry->d_name, ".."))
       fprintf(list, "%ju %s\n", (uintmax_t)entry->d_ino, entry->d_name);
   closedir(entries);
 }
 
-static int is_listed(const char *list, ino_t inode) {
+static bool is_listed(const char *list, ino_t inode) {
   char start[32];
   size_t length = (size_t)sprintf(start, "%ju ", (uintmax_t)inode);
   while (list && strncmp(list, start, length))
     if ((list = strchr(list, '\n'))) list++;
-  return list != NULL;
+  return list != nullptr;
 }
 
 /* Forget the files that no name leads to any more, durable or not, but our link. */
@@ -236,9 +237,9 @@ static void forget(const char *list) {
   char path[PATH_MAX];
   struct stat status;
   DIR *entries = opendir(in_shadow(path, "held", 0));
-  need(entries != NULL, path);
+  need(entries != nullptr, path);
   for (struct dirent *entry; (entry = readdir(entries));) {
-    ino_t inode = (ino_t)strtoumax(entry->d_name, NULL, 10);
+    ino_t inode = (ino_t)strtoumax(entry->d_name, nullptr, 10);
     if (!inode || stat(in_shadow(path, "held", inode), &status)) continue;
     if (status.st_nlink > 1 || is_listed(list, inode)) continue;
     need(!unlink(path), path);
@@ -250,7 +251,7 @@ static void forget(const char *list) {
 static void keep_names(const char *list) {
   char fresh[PATH_MAX], names[PATH_MAX];
   FILE *file = fopen(in_shadow(fresh, "names.new", 0), "we");
-  need(file != NULL && fputs(list, file) >= 0 && !fclose(file), fresh);
+  need(file != nullptr && fputs(list, file) >= 0 && !fclose(file), fresh);
   need(!rename(fresh, in_shadow(names, "names", 0)), names);
   forget(list);
 }
@@ -260,7 +261,7 @@ static int sync_names(int fd, int (*sync)(int), const struct timespec *slow) {
   char *list;
   size_t length;
   FILE *names = open_memstream(&list, &length);
-  need(names != NULL, "open_memstream");
+  need(names != nullptr, "open_memstream");
   hold();
   uint64_t turn = ++begun;
   list_names(names);
