@@ -164,7 +164,7 @@ hana-demo: $(VENV)/.installed $(VENV)/cap/.installed
 
 # SAP's framework, which the tests send logs to. package.json pins its version.
 $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
-	@command -v npm >/dev/null || { echo "make: npm is missing (Node.js 20 or newer)" >&2; exit 1; }
+	@command -v npm >/dev/null || { echo "make: npm is missing (Node.js 26 or newer)" >&2; exit 1; }
 	mkdir -p $(VENV)/cap && cp tests/support/sinks/cap/package.json $(VENV)/cap/
 	cd $(VENV)/cap && npm install --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error
 	@touch $@
@@ -262,7 +262,7 @@ check: $(VENV)/.installed-dev check-js
 	$(PY) -m mypy registry cluster deploy/install.py deploy/version.py
 	$(PY) -m pytest -q tests/test_architecture.py tests/test_javascript.py
 
-BIOME_VERSION := 2.6.12
+BIOME_VERSION := 2.6.13
 BIOME := $(VENV)/biome-$(BIOME_VERSION)
 BIOME_CHECK := $(BIOME)/node_modules/.bin/biome check --error-on-warnings --no-errors-on-unmatched
 check-js: $(BIOME)/.installed
@@ -273,7 +273,7 @@ format-js: $(BIOME)/.installed
 
 $(BIOME)/.installed: | $(VENV)/.created
 	@command -v npm >/dev/null || \
-	  { echo "make: npm is missing (Node.js 20 or newer); it installs Biome, which checks JavaScript" >&2; exit 1; }
+	  { echo "make: npm is missing (Node.js 26 or newer); it installs Biome, which checks JavaScript" >&2; exit 1; }
 	npm install --prefix $(@D) --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error \
 	  @biomejs/biome@$(BIOME_VERSION)
 	@touch $@

@@ -51,7 +51,7 @@ class CapServer:
         page = f"{self.url(service)}?$orderby=event_id&$top=1000"
         # By the last key, not by a number: more may come in meanwhile.
         while rows := self._rows(f"{page}&$filter=event_id%20gt%20{after}"):
-            found += [LogEntry(**{name: row[name] for name in FIELDS}) for row in rows]
+            found += map(_entry, rows)
             after = found[-1].event_id
         return found
 
@@ -67,6 +67,12 @@ class CapServer:
         with urllib.request.urlopen(request, timeout=30) as answer:
             content: bytes = answer.read()
             return content
+
+
+def _entry(row: dict[str, Any]) -> LogEntry:
+    # CAP sends an Int64 as a string, because JavaScript's numbers would round it.
+    seq = None if row["seq"] is None else int(row["seq"])
+    return LogEntry(**{name: row[name] for name in FIELDS} | {"seq": seq})
 
 
 def _lay_out(folder: Path) -> None:
