@@ -16,7 +16,7 @@ import (
 var writers = clients(2 * time.Second)
 
 func clients(timeout time.Duration) (all []*api.Client) {
-	for _, url := range strings.Split(os.Getenv("SERVICE_REGISTRY_URL"), ",") {
+	for url := range strings.SplitSeq(os.Getenv("SERVICE_REGISTRY_URL"), ",") {
 		config := &api.Config{Address: url}
 		client, err := api.NewClient(config)
 		must(err)

@@ -23,7 +23,7 @@ func main() {
 	shop := health.NewHealthClient(channel)
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		for _, word := range strings.Fields(lines.Text()) {
+		for word := range strings.FieldsSeq(lines.Text()) {
 			name, value, _ := strings.Cut(word, "=")
 			ctx = metadata.AppendToOutgoingContext(ctx, name, value)
 		}
