@@ -1,10 +1,10 @@
 # `make run` installs everything into .venv and starts a cluster; `make clean` deletes it again.
-# You need Python 3.11 to 3.14 with venv, and a package index for pip.
+# You need Python 3.14 with venv, and a package index for pip.
 # GNU make 3.81 of macOS must understand this file.
 
-# The first tested one. python3 of macOS is too old, and a very new one lacks wheels of the locked packages.
+# The one of .python-version. orjson has no wheel for 3.15 on most systems yet.
 # If there is none, the Python of an existing .venv is used.
-PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
+PYTHON ?= $(shell for python in python3 python3.14; do \
   $$python deploy/install.py is-tested 2>/dev/null && echo $$python && exit; done; \
   $(PY) -c 'import os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null)
 SEEDS ?= 300
@@ -26,7 +26,7 @@ LOCKS := deploy/locks
 .DEFAULT_GOAL := help
 .PHONY: help install run demo hana-demo test test-all test-gate test-release coverage install-gate-clients \
   test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman \
-  install-lowest test-browser test-docker test-kubernetes kubernetes check check-js format-js simulate chaos fuzz soak bench \
+  test-browser test-docker test-kubernetes kubernetes check check-js format-js simulate chaos fuzz soak bench \
   bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures \
   page-libraries canaries outliers clean dist version install-build install-release-tools
 
@@ -51,8 +51,7 @@ help:
 	@echo "                      (needs docker, Go, Chromium and micromamba)"
 	@echo "make coverage         report the branches that no test takes, also in child processes"
 	@echo "                      (ARGS=tests/unit/cluster FILES='cluster/*')"
-	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
-	@echo "make install-lowest   only install these versions"
+	@echo "make test-lowest      test the client library with the oldest versions that pyproject.toml allows"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
 	@echo "make install-hana     only install what these need"
@@ -126,20 +125,10 @@ coverage: $(VENV)/.installed-dev
 	  $(PY) -m coverage combine --quiet && $(PY) -m coverage report --include='$(FILES)' && \
 	  $(PY) -m coverage html --include='$(FILES)' --directory build/coverage/html && exit $$code
 
-# The client needs less than a replica, so each has an environment of its own.
-install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
-NEEDS_SERVER := tests/unit/registry/client/calling/test_first_tries.py
-test-lowest: install-lowest
-	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore $(NEEDS_SERVER) $(ARGS)
-	$(VENV)/lowest-server/bin/python -m pytest -q $(NEEDS_SERVER) \
-	  tests/unit/registry/support/private_apis/test_required_names.py \
-	  tests/integration/registry/http/fast/test_fast_path.py \
-	  tests/integration/registry/health/probes/test_resolver.py \
-	  tests/e2e/client/test_client_examples.py \
-	  tests/integration/registry/protocols/consul/reading/test_patterns.py \
-	  tests/unit/registry/node/test_event_loop.py \
-	  tests/integration/registry/protocols/xds/grpc/test_access.py \
-	  tests/integration/registry/protocols/xds/grpc/test_streams.py $(ARGS)
+# The library runs in other people's programs, so it accepts older versions than a replica.
+test-lowest: $(VENV)/lowest/.installed
+	$(VENV)/lowest/bin/python -m pytest -q tests/unit/registry/client \
+	  --ignore tests/unit/registry/client/calling/test_first_tries.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev install-docs
 	$(PYTEST) -m browser $(ARGS)
@@ -395,14 +384,14 @@ IGNORED := $(shell test ! -s $(VENV)/.created || \
   { test -x $(PY) && test "$$(cat $(VENV)/.created)" = "$$(pwd -P)"; } || \
   rm -f $(VENV)/.installed $(VENV)/.installed-dev)
 # A Python that the user names may be newer than the tested ones.
-NEEDS_PYTHON = @$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
+NEEDS_PYTHON = @$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null || { \
   found=$$($(or $(PYTHON),python3) --version 2>&1) || found=missing; \
-  printf '%s\n' "make: this project needs Python 3.11 to 3.14, and $(or $(PYTHON),python3) is $$found." \
+  printf '%s\n' "make: this project needs Python 3.14, and $(or $(PYTHON),python3) is $$found." \
     "  Install one, and run make again:" \
     "    with uv:       uv python install 3.14" \
     "    with Homebrew: brew install python@3.14" \
     "    on Fedora:     sudo dnf install python3.14" \
-    "    on Debian 12 or 13, or Ubuntu 24.04: sudo apt-get install python3-venv" \
+    "    with pyenv:    pyenv install 3.14" \
     "  Or name one, even a newer one that is untested: make run PYTHON=/path/to/python3" >&2; exit 1; }
 
 $(VENV)/.created:
@@ -419,22 +408,18 @@ $(VENV)/.installed-dev: $(VENV)/.installed $(LOCKS)/dev.lock
 	@$(PYTHON) deploy/install.py dev
 	@touch $@
 
-# Turns "name>=1.2,<3" of the client and of the given extras into "name==1.2"; an extra may ask for
-# a higher version than the client.
-LOWEST = $(PYTHON) -c 'import re, sys, tomllib; \
-  project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
-  extras = [project["optional-dependencies"][name] for name in sys.argv[1:]]; \
-  needed = [re.match(r"([\w.-]+)[>=]=([\w.]+)", line).groups() for line in sum(extras, project["dependencies"])]; \
-  print(*map("==".join, dict(needed).items()), sep="\n")'
+# Turns each "name>=1.2,<3" of the client into "name==1.2".
+LOWEST = $(PYTHON) -c 'import tomllib; \
+  needed = tomllib.load(open("pyproject.toml", "rb"))["project"]["dependencies"]; \
+  print(*(line.partition(",")[0].replace(">=", "==") for line in needed), sep="\n")'
 
-$(VENV)/lowest-%/.installed: $(VENV)/.created pyproject.toml
+$(VENV)/lowest/.installed: $(VENV)/.created pyproject.toml
 	rm -rf $(@D) && $(PYTHON) -m venv --without-pip $(@D)
-	$(LOWEST) $(if $(filter server,$*),server grpc) > $(@D)/lowest.txt
+	$(LOWEST) > $(@D)/lowest.txt
 	$(PIP) --python $(@D)/bin/python install --no-compile --requirement $(@D)/lowest.txt \
 	  greenlet httpx hypothesis pytest pytest-xdist pyyaml requests starlette
 	@touch $@
 
-# Run this with the oldest supported Python; markers make the files valid for newer ones.
 # Local find-links are ignored, as their hashes would differ from those of the index.
 COMPILE = env -u PIP_FIND_LINKS CUSTOM_COMPILE_COMMAND="make lock" $(VENV)/lock/bin/pip-compile --quiet \
   --generate-hashes --allow-unsafe --strip-extras --no-emit-index-url --no-emit-trusted-host \

@@ -1,7 +1,7 @@
 # The image: `make image`, or docker build -f deploy/Dockerfile -t service-registry .
 # It uses only features that both BuildKit and the older builder have. .dockerignore lists the
 # files that the build can see.
-ARG PYTHON_IMAGE=python:3.11-slim-bookworm
+ARG PYTHON_IMAGE=python:3.14-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore

@@ -56,19 +56,19 @@ OPTIONAL = {
     "otel": "no OpenTelemetry in this index; all but `registry proxy --trace` works",
 }
 
-# The versions that the tests pass on, the newest first.
-PYTHONS = ("3.14", "3.13", "3.12", "3.11")
+# The version that the tests pass on.
+TESTED = (TOP / ".python-version").read_text().strip()
+IN_CONTAINERS = "docker compose -f deploy/compose.yaml up --build"
 
 INTEL_MAC = (
     "cryptography has no wheel for Intel Macs, with any Python",
-    "run the replicas in Linux containers instead:"
-    " docker compose -f deploy/compose.yaml up --build\n"
+    f"run the replicas in Linux containers instead: {IN_CONTAINERS}\n"
     "  If this Mac has Apple silicon, take a native Python, such as Homebrew's:"
     " make clean && make install PYTHON=/opt/homebrew/bin/python3.14",
 )
 UNTESTED_PYTHON = (
     "{source} has no wheel for Python {version}, which this project is not tested on",
-    "take another Python: {other_python}",
+    f"take the tested one: make clean && make install PYTHON=python{TESTED}",
 )
 NOT_OFFERED = r"No matching distribution found for (\S+)"
 # What pip says, the cause, and what to do. The first that fits counts: pip says that it
@@ -104,8 +104,8 @@ CAUSES = (
         r"|can't find Rust compiler|Python\.h",
         "{source} has no wheel for Python {version} on this platform, and no compiler"
         " here can make one",
-        "take another Python: {other_python}\n  or install a compiler:"
-        " apt-get install build-essential python3-dev, on macOS xcode-select --install",
+        "install a compiler: apt-get install build-essential, on macOS xcode-select"
+        f" --install\n  or run the replicas in containers: {IN_CONTAINERS}",
     ),
     (
         r"CERTIFICATE_VERIFY_FAILED|SSLError",
@@ -134,13 +134,12 @@ CAUSES = (
         r"subprocess-exited-with-error|Failed to build|BackendUnavailable",
         "{source} has no wheel for Python {version} on this platform, and cannot be"
         " built here",
-        "take another Python: {other_python}",
+        f"run the replicas in containers: {IN_CONTAINERS}",
     ),
     (
         NOT_OFFERED,
         "the package index has no {found} for Python {version}",
-        "use another index: export PIP_INDEX_URL=https://HOST/simple\n  or another"
-        " Python: {other_python}",
+        "use another index: export PIP_INDEX_URL=https://HOST/simple",
     ),
 )
 
@@ -240,11 +239,11 @@ class Commands:
 def main(groups: Sequence[str]) -> None:
     """Bring .venv up to date."""
     if "is-tested" in groups:
-        sys.exit(running_version() not in PYTHONS)
+        sys.exit(running_version() != TESTED)
     progress = Progress()
     with one_at_a_time(progress):
         if is_of_another_place():
-            progress.say("This folder was moved, or its Python is gone")
+            progress.say("This folder was moved, or its Python is gone or too old")
             shutil.rmtree(VENV)
         if groups and (not CREATED.exists() or missing(requirements(groups[-1]))):
             what = "what the tests need " if "dev" in groups else ""
@@ -276,11 +275,16 @@ def one_at_a_time(progress: Progress) -> Iterator[None]:
 
 
 def is_of_another_place() -> bool:
-    """Tell if .venv was made for another folder, or by a Python that is gone."""
+    """Tell if .venv was made for another folder, or by a Python that is gone or old."""
     if not CREATED.exists():
         return False
     place = CREATED.read_text().strip()
-    return place not in ("", str(TOP)) or not PYTHON.exists()
+    is_old = _minor(python_version()) < _minor(TESTED)
+    return place not in ("", str(TOP)) or not PYTHON.exists() or is_old
+
+
+def _minor(version: str) -> int:
+    return int(version.removesuffix("t").partition(".")[2])
 
 
 def create(progress: Progress) -> None:
@@ -292,7 +296,7 @@ def create(progress: Progress) -> None:
     except ImportError:
         raise Failed(
             f"{sys.executable} has no venv; on Debian and Ubuntu:"
-            " apt-get install python3-venv"
+            f" apt-get install python{TESTED}-venv"
         ) from None
     run(progress, sys.executable, "-m", "venv", VENV)
     CREATED.write_text(f"{TOP}\n")
@@ -436,7 +440,7 @@ def explained(output: str) -> str:
         # Whichever package failed first, cryptography would fail, too.
         if (platform.system(), platform.machine()) == ("Darwin", "x86_64"):
             cause, advice = INTEL_MAC
-        elif version not in PYTHONS:
+        elif version != TESTED:
             cause, advice = UNTESTED_PYTHON
     facts = {
         "found": found,
@@ -445,8 +449,6 @@ def explained(output: str) -> str:
         "temporary": tempfile.gettempdir(),
         "version": version,
         "source": source,
-        # .venv keeps its Python until it is deleted.
-        "other_python": f"make clean && make install PYTHON={other_python(version)}",
     }
     return f"{cause.format(**facts)}\n  {advice.format(**facts)}{rest}"
 
@@ -470,13 +472,6 @@ def running_version() -> str:
     """Return a version such as 3.14, or 3.14t for a free-threaded build."""
     suffix = "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""
     return ".".join(map(str, sys.version_info[:2])) + suffix
-
-
-def other_python(version: str) -> str:
-    """Name a Python that may have more wheels: rather an older, installed one."""
-    older = PYTHONS[PYTHONS.index(version) + 1 :] if version in PYTHONS else PYTHONS
-    names = [f"python{other}" for other in older or reversed(PYTHONS[:-1])]
-    return next(filter(shutil.which, names), names[0])
 
 
 if __name__ == "__main__":

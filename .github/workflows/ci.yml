@@ -23,12 +23,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {python: "3.11", sections: quick check speed}
-          - {python: "3.11", sections: gate}
-          - {python: "3.14", sections: quick}
+          - {sections: quick check speed}
+          - {sections: gate}
     uses: ./.github/workflows/sections.yml
     with:
-      python: ${{ matrix.python }}
       arguments: ${{ matrix.sections }}
       minutes: 90
 
@@ -42,11 +40,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version-file: .python-version
       - run: python3 tests/programs/first_steps.py
       - run: make test demo
 
-  # Several jobs, because GitHub ends a job after six hours. The section `newest` installs its own Python.
+  # Several jobs, because GitHub ends a job after six hours.
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     strategy:
@@ -63,6 +61,5 @@ jobs:
           - {minutes: 360, sections: soak}
     uses: ./.github/workflows/sections.yml
     with:
-      python: "3.11"
       arguments: --all ${{ matrix.sections }}
       minutes: ${{ matrix.minutes }}

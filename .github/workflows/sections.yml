@@ -4,7 +4,6 @@ name: Sections
 on:
   workflow_call:
     inputs:
-      python: {type: string, required: true}
       arguments: {type: string, required: true}
       minutes: {type: number, required: true}
 
@@ -24,11 +23,18 @@ jobs:
       - uses: actions/setup-python@v6
         id: python
         with:
-          python-version: ${{ inputs.python }}
-      # The runner's own Go may be too old for HashiCorp's client.
+          python-version-file: .python-version
+      # The runner's own languages are too old. sudo does not see its Rust, so .ci/run installs that.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -40,7 +46,8 @@ jobs:
           # Ubuntu restricts user namespaces, in which the tests run PostgreSQL.
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
           # sudo has its own PATH.
-          sudo ln -sf "$(command -v go)" "$(command -v micromamba)" /usr/local/bin/
+          # shellcheck disable=SC2046
+          sudo ln -sf $(command -v go node npm java javac micromamba) /usr/local/bin/
           # git refuses another user's clone, and other users cannot read the runner's home.
           sudo cp -R . /srv/service-registry
       # As root, because the tests make network namespaces, mounts and control groups.

@@ -61,7 +61,8 @@ def project(tmp_path: Path) -> Path:
     (top / "deploy/locks").mkdir(parents=True)
     for folder in ("wheels", "registry", "cluster"):
         (top / folder).mkdir()
-    shutil.copy(TOP / "Makefile", top)
+    for file in ("Makefile", ".python-version"):
+        shutil.copy(TOP / file, top)
     shutil.copy(TOP / "deploy/install.py", top / "deploy")
     (top / "backend.py").write_text(BACKEND)
     (top / "pyproject.toml").write_text(PROJECT)
@@ -141,7 +142,7 @@ def test_index_that_cannot_be_reached_is_named(project: Path) -> None:
 
 
 @pytest.mark.slow
-def test_package_without_a_wheel_leads_to_another_python(project: Path) -> None:
+def test_package_without_a_wheel_leads_to_containers(project: Path) -> None:
     """Like a package in Rust, it needs a build tool that is not there."""
     (project / "wheels/two-1.0-py3-none-any.whl").unlink()
     (project / "two-1.0").mkdir()
@@ -157,12 +158,10 @@ def test_package_without_a_wheel_leads_to_another_python(project: Path) -> None:
     version = ".".join(map(str, sys.version_info[:2]))
 
     code, said = make(project, PYTHON=sys.executable)
-    (advice,) = (line for line in said if "another Python" in line)
 
     assert code != 0
     assert f"make: two has no wheel for Python {version} on this" in "".join(said)
-    assert "make clean && make install PYTHON=python3." in advice
-    assert version not in advice
+    assert "run the replicas in containers: docker compose" in "".join(said)
     assert len(said) < 12
 
 
@@ -221,7 +220,21 @@ def test_an_untested_python_without_a_wheel_leads_to_a_tested_one(install) -> No
     said = install.explained("ERROR: Failed building wheel for google-re2")
 
     assert "Python 3.15, which this project is not tested on" in said
-    assert "make clean && make install PYTHON=python3.1" in said
+    assert "make clean && make install PYTHON=python3.14" in said
+
+
+@pytest.mark.gate
+def test_an_environment_of_an_older_python_is_replaced(install) -> None:
+    (install.VENV / "bin").mkdir(parents=True)
+    install.PYTHON.touch()
+    install.CREATED.write_text(str(install.TOP))
+    libraries = install.VENV / "lib/python3.14"
+    libraries.mkdir(parents=True)
+    assert not install.is_of_another_place()
+
+    libraries.rename(libraries.with_name("python3.11"))
+
+    assert install.is_of_another_place()
 
 
 def path_with(folder: Path, minors: dict[str, int]) -> str:
@@ -249,11 +262,11 @@ else:
     ("minors", "settings", "first_line"),
     [
         ({"python3": 15, "python3.14": 14}, {}, "installing with python3.14"),
-        ({"python3": 9, "python3.12": 12}, {}, "installing with python3.12"),
-        ({"python3": 11, "python3.14": 14}, {}, "installing with python3"),
+        ({"python3": 14}, {}, "installing with python3"),
+        ({"python3": 13}, {"PYTHON": "python3"}, "and python3 is Python 3.13.0."),
         ({"python3": 15}, {"PYTHON": "python3"}, "installing with python3"),
-        ({"python3": 15}, {}, "3.11 to 3.14, and python3 is Python 3.15.0."),
-        ({}, {}, "3.11 to 3.14, and python3 is missing."),
+        ({"python3": 15}, {}, "3.14, and python3 is Python 3.15.0."),
+        ({}, {}, "3.14, and python3 is missing."),
     ],
 )
 def test_make_takes_a_tested_python(project, monkeypatch, minors, settings, first_line):

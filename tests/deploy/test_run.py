@@ -34,8 +34,8 @@ require("node:http").createServer(async (request, out) => {
 }).listen(9000, "0.0.0.0");
 """
 # Not every machine can pull Node's image. Like that one, this has no Python.
-NODE_IMAGE = """FROM python:3.11-slim-bookworm
-RUN apt-get update && apt-get purge -y 'python3*' && rm -f /usr/local/bin/python* \\
+NODE_IMAGE = """FROM python:3.14-slim-bookworm
+RUN apt-get update && apt-get purge -y 'python3*' && rm -rf /usr/local/* \\
  && apt-get install -y --no-install-recommends nodejs && useradd node"""
 
 
@@ -92,7 +92,7 @@ def test_a_container_registers_calls_and_leaves(
     shutil.copy(wheel, tmp_path)
     (tmp_path / "shop.js").write_text(NODE_SHOP)
     shown = block_with("dockerfile", "ENTRYPOINT", PAGE)
-    base = {"FROM node:22-bookworm-slim": NODE_IMAGE}
+    base = {"FROM node:26-bookworm-slim": NODE_IMAGE}
     (tmp_path / "Dockerfile").write_text(replaced(shown, base))
     (tmp_path / "secrets").mkdir()
     for file in ("ca.pem", "shop.token"):

@@ -23,7 +23,7 @@ from tests.programs.chaos.beds import container_engine as engine
 pytestmark = pytest.mark.docker
 
 # The base of our image, so nothing needs to be built.
-IMAGE = "python:3.11-slim-bookworm"
+IMAGE = "python:3.14-slim-bookworm"
 # As the first process of a container, it ignores SIGTERM and SIGHUP.
 SLEEP = "sleep 600"
 

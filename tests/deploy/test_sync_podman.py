@@ -16,7 +16,7 @@ from tests.deploy.podman import PREFIX, podman_service
 # The image comes from docker.
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
-IMAGE = "python:3.11-slim-bookworm"
+IMAGE = "python:3.14-slim-bookworm"
 DEAF = "sleep 600"
 
 

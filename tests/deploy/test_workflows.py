@@ -35,13 +35,13 @@ def test_sections_call_targets_that_exist() -> None:
     assert {"test", "test-all", "soak"} <= set(called.split()) <= set(targets)
 
 
-def test_each_change_is_tested_on_the_oldest_and_the_newest_python() -> None:
-    project = (TOP / "pyproject.toml").read_text()
-    oldest, *_, newest = re.findall(r"Python :: (3\.\d+)", project)
+def test_the_package_and_the_image_have_the_tested_python() -> None:
+    version = (TOP / ".python-version").read_text().strip()
+    (image,) = re.findall(r"^BASE_IMAGE=(.*)", SCRIPT, re.M)
+    image = image.replace("$PYTHON_VERSION", version)
 
-    assert {run["python"] for run in runs("gate")} == {oldest, newest}
-    assert JOBS["full"]["with"]["python"] == oldest
-    assert f"\nNEWEST_PYTHON={newest}\n" in SCRIPT
+    assert f'requires-python = ">={version}"' in (TOP / "pyproject.toml").read_text()
+    assert f"ARG PYTHON_IMAGE={image}\n" in (TOP / "deploy/Dockerfile").read_text()
 
 
 def test_a_mac_runs_the_first_steps_the_quick_tests_and_the_demo() -> None:
@@ -49,13 +49,6 @@ def test_a_mac_runs_the_first_steps_the_quick_tests_and_the_demo() -> None:
 
     assert JOBS["macos"]["runs-on"].startswith("macos-")
     assert commands == re.findall(r'run "\$bare" (.*)', SCRIPT) != []
-
-
-def test_the_base_image_is_pulled_for_the_tests_that_run_it() -> None:
-    (image,) = re.findall(r"^BASE_IMAGE=(.*)", SCRIPT, re.M)
-
-    assert image in (TOP / "deploy/Dockerfile").read_text()
-    assert '\n  pull "$BASE_IMAGE"\n' in SCRIPT
 
 
 def test_the_newcomer_gets_exactly_the_packages_of_the_readme() -> None:

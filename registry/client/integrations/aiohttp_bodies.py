@@ -53,8 +53,7 @@ class _KeptOpen(aiohttp.Payload):
         await self._payload.write_with_length(writer, content_length)
 
     async def end(self) -> None:
-        if hasattr(self._payload, "close"):  # aiohttp 3.11 closes files by itself.
-            await self._payload.close()
+        await self._payload.close()
 
 
 def _payload_of(data: Any) -> aiohttp.Payload:

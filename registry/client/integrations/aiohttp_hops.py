@@ -95,8 +95,6 @@ class Hop:
         return url.with_user(None).with_host(self._host).with_port(None)
 
 
-_IS_AIOHTTP_3_11 = aiohttp.__version__.startswith("3.11.")
-
 HOP: ContextVar[Hop | None] = ContextVar("registry_hop", default=None)
 
 
@@ -112,10 +110,8 @@ async def _on_redirect(
     hop.is_redirected = True
     hop.stop_timer()
     hop.keep_cookies(response)
-    # aiohttp 3.11 would send this header and the response's cookies to any other host.
+    # The redirect may lead to another host, which must not get the service's cookies.
     redirect.headers.popall("Cookie", None)
-    if _IS_AIOHTTP_3_11:
-        response.cookies.clear()
     try:
         to = response.url.join(URL(response.headers.get("Location", "")))
     except ValueError:

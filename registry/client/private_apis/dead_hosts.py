@@ -7,8 +7,6 @@ or frozen. So they cost a living replica no work, and make no client leave it.
    connect wins. A load balancer chooses the host once for each socket, so the kernel's
    own retransmissions would all go to the dead host. Only the winner begins TLS.
 2. TCP keepalive ends a connection whose peer has fallen silent.
-
-aiohttp 3.11 has no public hook for its sockets.
 """
 
 from typing import Any

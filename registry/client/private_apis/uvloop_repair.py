@@ -5,8 +5,7 @@ the first write of TLS fails. uvloop closes the descriptor, but the socket objec
 its number, and at a garbage collection closes whichever file has that number.
 
 Our own processes use ``RepairedUvloop``. The library must not change the application's
-loop, so the connector applies the same fix. aiohttp 3.11 has no public hook for its
-sockets.
+loop, so the connector applies the same fix.
 """
 
 import socket

@@ -100,7 +100,6 @@ class HeartbeatBatcher(Listener):
         self, context: ReplicaContext, spare_s: Callable[[Lease], float] = lambda _: 0.0
     ) -> None:
         """``spare_s`` tells how long the renewal of a running lease can safely wait."""
-        # The loop is looked up once: in Python 3.11 each look-up is a system call.
         self._loop = asyncio.get_running_loop()
         self._context = context
         self._now_s = context.clock.now_s

@@ -18,8 +18,6 @@ TURN_S = 0.001
 # For bursts, and for long turns of the loop. The system may allow less.
 RECEIVE_BUFFER_BYTES = 1024**2
 
-# Python names this option only from 3.12 on.
-_IP_PKTINFO: int = getattr(socket, "IP_PKTINFO", 26 if sys.platform == "darwin" else 8)
 _PKTINFO_BYTES = socket.CMSG_SPACE(20)
 _ANY_INTERFACE = bytes(4)
 _MAPPED = bytes(10) + b"\xff\xff"
@@ -37,7 +35,7 @@ class UdpServer:
         if not any(self._address):
             self._answer = self._answer_from_asked_address
             if sock.family == socket.AF_INET:
-                sock.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+                sock.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
             else:
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         with suppress(OSError):

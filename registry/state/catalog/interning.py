@@ -11,7 +11,7 @@ would cost more than it saves where nothing repeats. A shared value is equal to 
 bit, including types and the order of keys, so no replica can behave differently (I1).
 """
 
-import sys
+from sys import intern
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
@@ -36,13 +36,6 @@ Metadata = dict[str, MetadataValue]
 REMEMBERED = 4_096
 # Larger metadata, tags and checks are not shared, as they repeat less.
 MAX_SHARED_BYTES = 512
-
-# These Python versions never free an interned string, so every name that a client ever
-# sent would stay in memory.
-_INTERNS_FOR_EVER = (3, 12) <= sys.version_info < (3, 12, 7)
-intern: Callable[[str], str] = (
-    lru_cache(4 * REMEMBERED)(str) if _INTERNS_FOR_EVER else sys.intern
-)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(dict[str, MetadataValue]).decode

@@ -4,7 +4,8 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.model import ServiceId
-from registry.state.catalog.interning import intern, shared_tags
+from sys import intern
+from registry.state.catalog.interning import shared_tags
 
 # For ``quotas.memory_model``. The usual terms are part of its size of a session.
 _TEXT_BYTES, _TIE_BYTES, _USUAL_TERMS_BYTES = 70, 400, 400

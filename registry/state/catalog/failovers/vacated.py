@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from registry.model import ServiceName
 from registry.state.catalog.commands import Key
 from registry.state.catalog.groups import Groups
-from registry.state.catalog.interning import intern
+from sys import intern
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 

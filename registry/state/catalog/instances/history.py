@@ -16,7 +16,8 @@ from operator import itemgetter
 
 from registry.model import MARK, ServiceId, ServiceName, Transition
 from registry.state.catalog.commands import Key
-from registry.state.catalog.interning import intern, share_transition
+from sys import intern
+from registry.state.catalog.interning import share_transition
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.records import Lease, When
 from registry.state.catalog.rules import SchemaOf

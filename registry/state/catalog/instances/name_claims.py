@@ -39,7 +39,7 @@ from registry.model import (
     ServiceName,
 )
 from registry.state.catalog.groups import Groups
-from registry.state.catalog.interning import intern
+from sys import intern
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free

@@ -29,9 +29,9 @@ from registry.state.catalog import outcomes
 from registry.state.catalog.causes.cause_texts import REGISTERED
 from registry.state.catalog.commands import SCHEMA, UNUSED_ID, Key
 from registry.state.catalog.instances.named_checks import shown_status
+from sys import intern
 from registry.state.catalog.interning import (
     decoded_metadata,
-    intern,
     shared_check,
     shared_host,
     shared_seconds,

@@ -18,7 +18,8 @@ from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.causes.cause_texts import EXPIRED
 from registry.state.catalog.indexes import STANDS_FOR, Substitutes, stands_for
 from registry.state.catalog.instances.footprint import Footprint
-from registry.state.catalog.interning import intern, share
+from sys import intern
+from registry.state.catalog.interning import share
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.records import POSITION_BITS, Lease, When
 from registry.state.catalog.rules import SchemaOf

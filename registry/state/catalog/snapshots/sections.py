@@ -12,7 +12,8 @@ from registry.state.catalog.failovers import failing_over
 from registry.state.catalog.failovers.failovers import StoredFailover
 from registry.state.catalog.instances.elections import Election
 from registry.state.catalog.instances.tombstones import schema_of_registration
-from registry.state.catalog.interning import intern, share_lease
+from sys import intern
+from registry.state.catalog.interning import share_lease
 from registry.state.catalog.records import Lease, SeparateSlot, Slot, is_machine, key_of
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.state import State

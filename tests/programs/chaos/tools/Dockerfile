@@ -1,5 +1,5 @@
 # The tools image of tests/programs/chaos/beds: it stands beside a replica and does it harm.
-ARG PYTHON_IMAGE=python:3.11-slim-bookworm
+ARG PYTHON_IMAGE=python:3.14-slim-bookworm
 FROM ${PYTHON_IMAGE}
 RUN apt-get update \
  && apt-get install -y --no-install-recommends iptables \

@@ -39,7 +39,7 @@ def test_only_the_server_is_bound_to_the_locked_minor_release() -> None:
 
     assert f"\naiohttp=={TESTED_VERSION} " in lock
     assert any(map(allowed.fullmatch, project["optional-dependencies"]["server"]))
-    assert "aiohttp>=3.11,<4" in project["dependencies"]
+    assert "aiohttp>=3.13,<4" in project["dependencies"]
 
 
 def test_the_list_has_every_inherited_name_in_use() -> None:
