@@ -78,7 +78,7 @@ class Waiter(msgspec.Struct):
 
     commands: Sequence[bytes]
     size_bytes: int
-    future: "asyncio.Future[Applied[Any]]"
+    future: asyncio.Future[Applied[Any]]
     deadline_s: float
     # Tells which commands the caller no longer wants. Only ``Batcher.propose_all`` sets
     # this function, and its caller gets a list of outcomes instead of one outcome.
@@ -297,13 +297,13 @@ class Batcher:
 
     def propose(
         self, command: bytes, deadline_s: float
-    ) -> "asyncio.Future[Applied[bytes]]":
+    ) -> asyncio.Future[Applied[bytes]]:
         """Return a future of the command's outcome. Raises subclasses of Refused."""
         return self._enqueue((command,), deadline_s)
 
     def propose_all(
         self, commands: Sequence[bytes], deadline_s: float, withdrawn: Withdrawn
-    ) -> "asyncio.Future[Applied[list[bytes]]]":
+    ) -> asyncio.Future[Applied[list[bytes]]]:
         """Like ``propose``, for a group of commands that go into one entry.
 
         The commands of a group may total at most ``Limits.command_bytes``. When the
@@ -315,7 +315,7 @@ class Batcher:
             raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")
         return self._enqueue(commands, deadline_s, withdrawn)
 
-    def barrier(self, deadline_s: float) -> "asyncio.Future[Applied[bytes]]":
+    def barrier(self, deadline_s: float) -> asyncio.Future[Applied[bytes]]:
         """Return a future that is done once an entry proposed after now is applied."""
         return self._enqueue((), deadline_s)
 
@@ -330,7 +330,7 @@ class Batcher:
         commands: Sequence[bytes],
         deadline_s: float,
         withdrawn: Withdrawn | None = None,
-    ) -> "asyncio.Future[Applied[Any]]":
+    ) -> asyncio.Future[Applied[Any]]:
         size_bytes = sum(map(len, commands))
         if size_bytes > self._limits.command_bytes:
             self._check_large(commands, size_bytes)

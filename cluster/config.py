@@ -37,7 +37,7 @@ class Timing:
     # The largest lag at which a follower still counts as up to date ("near").
     near_s: float = 2.0
 
-    def multiplied(self, factor: float) -> "Timing":
+    def multiplied(self, factor: float) -> Timing:
         """Return these times with ``factor`` times the patience for peers.
 
         Heartbeats keep their pace, and what is promised to clients and peers stays. So

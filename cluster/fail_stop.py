@@ -5,15 +5,12 @@ run: a finished sync would never be counted, or no further snapshot would be mad
 """
 
 from collections.abc import Callable
-from typing import NoReturn, ParamSpec, TypeVar
+from typing import NoReturn
 
 from cluster.ports import Worker
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def fail_stop(
+def fail_stop[**P](
     callback: Callable[P, None], fatal: Callable[[str], NoReturn]
 ) -> Callable[P, None]:
     """Return ``callback`` with any exception turned into a call of ``fatal``."""
@@ -36,7 +33,7 @@ class FailStopWorker:
         self._worker = worker
         self._fatal = fatal
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],

@@ -70,7 +70,7 @@ class Identity(msgspec.Struct, frozen=True):
         """The newest list of members that this replica knows to be committed."""
         return Members(self.epoch, self.members, self.joining or ())
 
-    def with_members(self, member_list: Members) -> "Identity":
+    def with_members(self, member_list: Members) -> Identity:
         """Return this identity with another list of members."""
         return msgspec.structs.replace(
             self,

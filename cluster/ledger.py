@@ -167,7 +167,7 @@ class Ledger:
         while len(outcomes) < len(commands):
             try:
                 self._machine.apply_all(position, commands, outcomes)
-            except (MemoryError, RecursionError, UnknownCommand):
+            except MemoryError, RecursionError, UnknownCommand:
                 raise
             except Exception:  # Every replica gets the same exception.
                 self.refusals += 1

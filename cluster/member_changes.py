@@ -128,7 +128,7 @@ class MemberChanges:
                     await self._reach(self._promoted, deadline_s)
             except Stopping:
                 return
-            except (Refused, OutcomeUnknown):
+            except Refused, OutcomeUnknown:
                 await asyncio.sleep(self._attempt_s)
 
     def _promoted(self, member_list: Members) -> Members | None:

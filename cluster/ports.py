@@ -8,11 +8,9 @@ the simulation.
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
-from typing import NoReturn, Protocol, TypeVar
+from typing import NoReturn, Protocol
 
 from cluster.status import Condition
-
-T = TypeVar("T")
 
 
 class AppendFile(Protocol):
@@ -96,7 +94,7 @@ class Files(Protocol):
 class Worker(Protocol):
     """One thread that runs jobs in order, away from the event loop."""
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],

@@ -6,17 +6,13 @@ in the same order, on its event loop.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
 # An entry holds at most this many commands. A command's log position is the entry's
 # index * 256 + the command's offset in the entry.
 POSITIONS_PER_INDEX = 256
-
-# A command's result: the bytes that the state machine returned, or what the application
-# decoded from them.
-Outcome = TypeVar("Outcome")
 
 # A function that tells which commands of a group their proposer no longer wants, as
 # offsets into the group. Those commands get the outcome LEFT_OUT. The function must not
@@ -81,8 +77,11 @@ class UnknownCommand(Exception):
     """This version does not know the command. The replica must stop, never skip it."""
 
 
-class Applied(msgspec.Struct, Generic[Outcome], frozen=True, gc=False):
-    """A command that took effect: its position in the log, and its outcome."""
+class Applied[Outcome](msgspec.Struct, frozen=True, gc=False):
+    """A command that took effect: its position in the log, and its outcome.
+
+    The outcome is what the state machine returned, or what was decoded from that.
+    """
 
     position: int
     outcome: Outcome

@@ -53,6 +53,6 @@ class IndexWaiters:
         self._heap.clear()
 
 
-def _settle(future: "asyncio.Future[bool]", reached: bool) -> None:
+def _settle(future: asyncio.Future[bool], reached: bool) -> None:
     if not future.done():
         future.set_result(reached)

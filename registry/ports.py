@@ -161,7 +161,7 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     # The address that registered the check; empty if it is not known.
     origin: str = ""
     # Another probe at the same time. It is enough if one of the two passes.
-    alternative: "ProbeTarget | None" = None
+    alternative: ProbeTarget | None = None
 
     @property
     def may_be_repeated(self) -> bool:

@@ -182,7 +182,7 @@ class _Server:
             self._count(address)
             keeps = self._keeps_connections and b"connection: close" not in data.lower()
             sock.send(KEEPING if keeps else CLOSING)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return True
         except OSError:
             return False

@@ -49,7 +49,7 @@ class Backend:
         self._connections: set[asyncio.Task[None]] = set()
 
     @asynccontextmanager
-    async def listening(self) -> AsyncIterator["Backend"]:
+    async def listening(self) -> AsyncIterator[Backend]:
         """Serve on a free port."""
         with closing(await asyncio.start_server(self._accept, LOOPBACK, 0)) as server:
             self.port = server.sockets[0].getsockname()[1]

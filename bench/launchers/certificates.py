@@ -40,7 +40,7 @@ class Authority:
         name: str = "ca",
         *,
         left: datetime.timedelta = DAY,
-        parent: "Authority | None" = None,
+        parent: Authority | None = None,
         now: datetime.datetime | None = None,
         is_old: bool = False,
     ) -> None:

@@ -82,7 +82,7 @@ def try_ask(
     """Send a GET; None when there is no answer."""
     try:
         return ask(url, path, headers=headers, timeout_s=timeout_s)
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
 
 

@@ -2,15 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 LOOK_EVERY_S = 0.02
 # This is long enough even on a very busy machine.
 MAX_WAIT_S = 60.0
 # A time counts as the best of so many measurements. Each must give the right result.
 TRIES = 3
-
-Found = TypeVar("Found")
 
 
 def wait_until(
@@ -20,7 +17,7 @@ def wait_until(
     wait_for(lambda: condition() or None, what, deadline_s=deadline_s)
 
 
-def wait_for(
+def wait_for[Found](
     look: Callable[[], Found | None], what: str, *, deadline_s: float = MAX_WAIT_S
 ) -> Found:
     """Return what ``look`` finds at last: to look again might find nothing.

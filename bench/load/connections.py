@@ -139,7 +139,7 @@ class Connections:
             assert sock is not None
             try:
                 data = sock.recv(CHUNK_BYTES)
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 continue
             except OSError:
                 data = b""

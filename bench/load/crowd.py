@@ -25,7 +25,7 @@ class Counts(NamedTuple):
 
 
 class Crowd:
-    def __init__(self, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
 
     def say(self, line: bytes) -> bytes:

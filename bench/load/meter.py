@@ -75,7 +75,7 @@ def wanted_s(pids: Iterable[int]) -> float:
         for told in Path(f"/proc/{pid}/task").glob("*/schedstat"):
             try:
                 ran_ns, waited_ns, _ = told.read_text().split()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue  # a thread that has just ended
             total_ns += int(ran_ns) + int(waited_ns)
     return total_ns / 1e9

@@ -146,5 +146,5 @@ def try_ask(url: str, request: bytes) -> bytes | None:
     """Return the answer to one request, or None if it failed."""
     try:
         return ask(url, request)
-    except (OSError, RequestFailed):
+    except OSError, RequestFailed:
         return None

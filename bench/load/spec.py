@@ -25,7 +25,7 @@ class Load(msgspec.Struct, frozen=True):
     # A closed loop that opens and uses its connections before the turn. wrk cannot.
     is_warm: bool = False
     # More open loops in the same process: on one core two would disturb each other.
-    beside: "tuple[Load, ...]" = ()
+    beside: tuple[Load, ...] = ()
 
 
 class Result(msgspec.Struct, frozen=True):
@@ -46,4 +46,4 @@ class Result(msgspec.Struct, frozen=True):
     late_us: dict[str, float] = {}
     # The number of a fleet's errors that no time-out and no election explains.
     wrong: int = 0
-    beside: "tuple[Result, ...]" = ()
+    beside: tuple[Result, ...] = ()

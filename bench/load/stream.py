@@ -43,7 +43,7 @@ class Stream(msgspec.Struct, frozen=True):
         """Whether all that is sent is the same."""
         return len(self.requests) == 1 and NUMBER not in self.requests[0]
 
-    def part(self, index: int, of: int) -> "Stream":
+    def part(self, index: int, of: int) -> Stream:
         """Return one of ``of`` streams that have no number in common.
 
         Where there are enough requests, they have none of these in common either.

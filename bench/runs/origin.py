@@ -84,5 +84,5 @@ def _run(*command: str) -> subprocess.CompletedProcess[str] | None:
             check=False,
             timeout=ANSWER_S,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None

@@ -88,7 +88,7 @@ def _rates(outcome: Outcome) -> Draw | None:
     if len(sides) < 2:
         return None
 
-    def draw(axes: "Axes") -> None:
+    def draw(axes: Axes) -> None:
         for row, (_, samples) in enumerate(sides.items()):
             rates = [sample.rate_per_s for sample in samples]
             middle = statistics.median(rates)
@@ -107,7 +107,7 @@ def _latencies(outcome: Outcome) -> Draw | None:
     if not sides:
         return None
 
-    def draw(axes: "Axes") -> None:
+    def draw(axes: Axes) -> None:
         for number, (side, samples) in enumerate(sides.items()):
             points = [
                 (place, statistics.median(values) / 1e3)
@@ -139,7 +139,7 @@ def _steps(outcome: Outcome) -> Draw | None:
     if not sides:
         return None
 
-    def draw(axes: "Axes") -> None:
+    def draw(axes: Axes) -> None:
         for number, (side, samples) in enumerate(sides.items()):
             length = min(len(sample.rate_by_second) for sample in samples)
             columns = [[s.rate_by_second[at] for s in samples] for at in range(length)]
@@ -166,7 +166,7 @@ def _growth(outcome: Outcome) -> list[tuple[str, Draw | None]]:
 
 
 def _curve(points: Sequence[tuple[int, Figure]]) -> Draw:
-    def draw(axes: "Axes") -> None:
+    def draw(axes: Axes) -> None:
         counts = [count for count, _ in points]
         figures = [figure for _, figure in points]
         axes.plot(counts, [f.value for f in figures], color=COLOURS[0], marker="o")
@@ -220,5 +220,5 @@ def _thousands(value: float, _place: float | None = None) -> str:
     return f"{value:,.0f}"
 
 
-def _legend(axes: "Axes") -> None:
+def _legend(axes: Axes) -> None:
     axes.legend(frameon=False, loc="best", fontsize=8)

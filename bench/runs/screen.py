@@ -33,7 +33,7 @@ class Screen:
             self._view(), console=console, refresh_per_second=4, transient=True
         )
 
-    def __enter__(self) -> "Screen":
+    def __enter__(self) -> Screen:
         if self._console.is_terminal:
             self._live.start()
         return self

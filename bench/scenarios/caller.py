@@ -199,7 +199,7 @@ class Caller:
                 is_success, called_s = True, time.perf_counter()
                 if self._are_made:
                     is_success, _ = await self._wires.ask(address, CALL)
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             is_success = False
         finally:
             now_s = time.perf_counter()
@@ -216,7 +216,7 @@ class Caller:
         data = request("POST", "/report", orjson.dumps(told))
         try:
             is_taken, _ = await self._wires.ask(self._registry, data)
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             is_taken = False
         self._reports_failed += not is_taken
 

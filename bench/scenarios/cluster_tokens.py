@@ -112,7 +112,7 @@ def _compare(
         stage.tell(f"{what}: turn {turn + 1}")
         step = -1 if turn % 2 else 1
         cluster_us, file_us = slices.measure(sides[::step], plan)[::step]
-        ratios.append(median(map(truediv, cluster_us, file_us)))
+        ratios.append(median(map(truediv, cluster_us, file_us, strict=True)))
         used_us["cluster"].append(median(cluster_us))
         used_us["file"].append(median(file_us))
     yield figure(f"{what}: cluster / file", ratios, "x", floor=LIMIT, better="lower")

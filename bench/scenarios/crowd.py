@@ -192,7 +192,7 @@ def _probe(url: str, is_over: Event) -> int:
         try:
             connection.request("GET", parts.path, headers={"Connection": "close"})
             is_ready = connection.getresponse().status == 200
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             is_ready = False
         connection.close()
         is_ready = is_ready and time.monotonic() - began_s < PROBE_TIMEOUT_S

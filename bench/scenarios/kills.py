@@ -24,7 +24,7 @@ def first_write_s(urls: Sequence[str], path: str, body: Mapping[str, object]) ->
         attempt += 1
         try:
             reply = ask(url, path, method="POST", body=body, timeout_s=ATTEMPT_S)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             reply = None
         if reply is not None and reply.status == 200:
             return time.monotonic()

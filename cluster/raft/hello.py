@@ -117,7 +117,7 @@ def decode(data: bytes) -> Hello | None:
     """Return the hello in ``data``, or None if it is invalid."""
     try:
         hello = _decoder.decode(data)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return None
     return hello if len(hello.incarnation) == INCARNATION_BYTES else None
 

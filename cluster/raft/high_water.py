@@ -39,11 +39,11 @@ class HighWater(NamedTuple):
         """The last entry as (term, index), which compares as Raft compares logs."""
         return self.last_term, self.last_index
 
-    def is_beyond(self, other: "HighWater") -> bool:
+    def is_beyond(self, other: HighWater) -> bool:
         """True if this mark has a newer log or a higher term than ``other``."""
         return self.end > other.end or self.term > other.term
 
-    def joined(self, other: "HighWater | None") -> "HighWater":
+    def joined(self, other: HighWater | None) -> HighWater:
         """Merge two marks: return the higher term, and the newer end of the log."""
         if other is None:
             return self
@@ -72,7 +72,7 @@ def read(files: Files, cluster_id: str) -> Remembered | None:
         return None
     try:
         found = _decoder.decode(content)
-    except (msgspec.MsgspecError, UnicodeDecodeError):  # A newer version wrote it.
+    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote it.
         return None
     is_ours = found.format == FORMAT and found.cluster_id == cluster_id
     return found if is_ours else None

@@ -57,7 +57,7 @@ def read(
         return {}
     try:
         found = msgspec.msgpack.decode(data, type=_Content)
-    except (msgspec.MsgspecError, UnicodeDecodeError):  # A newer version wrote it.
+    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote it.
         return {}
     if found.format != FORMAT or found.cluster_id != cluster_id:
         return {}

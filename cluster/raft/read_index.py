@@ -63,7 +63,7 @@ class ReadIndex:
         self._number = first_number
         self._rounds: dict[int, _Round] = {}
 
-    def begin(self) -> "asyncio.Future[int] | None":
+    def begin(self) -> asyncio.Future[int] | None:
         """Begin a round, and return a future of the index that the read must wait for.
 
         The caller cancels the future to abandon the round. Returns None if no round can

@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from cluster.config import ClusterConfig, Limits
 from cluster.entry import NO_OP, LogEntry
@@ -30,8 +29,6 @@ from cluster.storage.small_file import Damaged
 from cluster.storage.snapshot_file import SnapshotMeta
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
-
-T = TypeVar("T")
 
 RESTORE_SLICE_S = 0.002
 # While a snapshot is loaded, the worker reads ahead this many times
@@ -65,7 +62,7 @@ class Recovery:
         return (1, 0) if self.newest is None else (self.newest.index, self.newest.term)
 
 
-async def in_worker(worker: Worker, job: Callable[[], T]) -> T:
+async def in_worker[T](worker: Worker, job: Callable[[], T]) -> T:
     """Run ``job`` in the worker and return its result, or raise its error."""
     future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 

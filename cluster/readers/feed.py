@@ -214,7 +214,7 @@ class Feed:
             return self._raft.on_hello(peer, hello)
         try:
             said = msgspec.msgpack.decode(hello, type=Hello)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             return "bad_hello"
         former = self._readers.get(peer)
         if said.schema < self._ledger.min_schema:

@@ -13,7 +13,7 @@ Both sides also ask and answer questions (`cluster.raft.questions`). Later versi
 add fields at the end of a message.
 """
 
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -22,8 +22,6 @@ from cluster.members import Members
 from cluster.raft.wire import Answer, Count, Question, Word
 from cluster.state_machine import POSITIONS_PER_INDEX
 from cluster.status import ClusterView, Condition
-
-T = TypeVar("T")
 
 # The topics of the questions that only read replicas ask.
 CALL, RELAY = "reader.call", "reader.relay"
@@ -108,7 +106,7 @@ class Failure(Message, frozen=True, gc=False):
     text: str
 
     @classmethod
-    def of(cls, error: errors.ClusterError) -> "Failure":
+    def of(cls, error: errors.ClusterError) -> Failure:
         """Return the error as a message."""
         return cls(type(error).__name__, str(error))
 
@@ -162,7 +160,7 @@ to_member: msgspec.msgpack.Decoder[ToMember] = msgspec.msgpack.Decoder(ToMember)
 to_reader: msgspec.msgpack.Decoder[ToReader] = msgspec.msgpack.Decoder(ToReader)
 
 
-def decode(decoder: "msgspec.msgpack.Decoder[T]", frame: bytes) -> T:
+def decode[T](decoder: msgspec.msgpack.Decoder[T], frame: bytes) -> T:
     """Return the message in a frame. Raises ValueError for an invalid one."""
     try:
         return decoder.decode(frame)

@@ -68,7 +68,7 @@ class DirectoryLock:
         self._descriptor = descriptor
 
     @classmethod
-    def acquire(cls, path: Path) -> "DirectoryLock":
+    def acquire(cls, path: Path) -> DirectoryLock:
         """Take the lock without waiting. Raises StartRefused."""
         flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
         try:

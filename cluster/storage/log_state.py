@@ -27,7 +27,7 @@ class LogState:
         self._runs: list[tuple[int, int]] = []
 
     @classmethod
-    def at_start_of(cls, header: SegmentHeader) -> "LogState":
+    def at_start_of(cls, header: SegmentHeader) -> LogState:
         """Return the state that a segment begins with."""
         state = cls()
         state.term, state.voted_for = header.term, header.voted_for
@@ -37,7 +37,7 @@ class LogState:
             state._runs.append((header.last_index, header.last_term))
         return state
 
-    def copy(self) -> "LogState":
+    def copy(self) -> LogState:
         """Return an independent copy."""
         state = LogState()
         state.term, state.voted_for = self.term, self.voted_for

@@ -10,12 +10,9 @@ happens before it is done, and later jobs wait behind it.
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from cluster.ports import Worker
 from cluster.storage.exhaustion import lacking
-
-T = TypeVar("T")
 
 
 class _OutOfTurn(Exception):
@@ -40,7 +37,7 @@ class RetryingWorker:
         # Why the first waiting job failed; None if no job waits.
         self.error: BaseException | None = None
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],
@@ -53,7 +50,7 @@ class RetryingWorker:
         self._submitted += 1
         self._start(self._submitted - 1, job, done, failed)
 
-    def _start(
+    def _start[T](
         self,
         number: int,
         job: Callable[[], T],

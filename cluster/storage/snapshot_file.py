@@ -10,7 +10,6 @@ between two frames is detected.
 import struct
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -67,9 +66,6 @@ class SavedMeta(SnapshotMeta, frozen=True):
 
     # Wall time, shown to users.
     saved_at_ms: int = 0
-
-
-M = TypeVar("M", bound=SnapshotMeta)
 
 
 class SnapshotDamaged(Exception):
@@ -142,7 +138,9 @@ def read_saved_ends(file: ReadFile) -> SavedMeta:
     return meta
 
 
-def _read_header(file: ReadFile, decoder: msgspec.msgpack.Decoder[M]) -> M:
+def _read_header[M: SnapshotMeta](
+    file: ReadFile, decoder: msgspec.msgpack.Decoder[M]
+) -> M:
     kind, payload = _read_frame(file, 0, 0)
     if kind != _HEADER or len(payload) < _VERSION.size:
         raise SnapshotDamaged("at offset 0: no header")

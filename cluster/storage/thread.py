@@ -11,11 +11,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
-from typing import TypeVar
 
 from cluster.errors import StartRefused
-
-T = TypeVar("T")
 
 # The limit of the job queue. It is far above the usual length, since callers wait for
 # their jobs before they submit more.
@@ -51,7 +48,7 @@ class ThreadWorker:
             )
             raise StartRefused(message) from error
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],
@@ -99,7 +96,7 @@ class ThreadWorker:
         if not self._ended.done():
             self._ended.set_result(None)
 
-    def _hand_back(self, callback: Callable[[T], None], value: T) -> None:
+    def _hand_back[T](self, callback: Callable[[T], None], value: T) -> None:
         # A closed loop raises RuntimeError, and needs no result.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(callback, value)

@@ -69,7 +69,7 @@ class Wal:
     @classmethod
     def recover(
         cls, files: Files, limits: Limits | None = None
-    ) -> tuple["Wal", Recovered]:
+    ) -> tuple[Wal, Recovered]:
         """Read the log, cut off an unfinished write, and return the log for writing.
 
         Raises DiskCorrupt if the disk does not hold what was synced to it. Raises

@@ -40,7 +40,7 @@ def literal(host: str, port: int) -> Resolved | None:
     for family, rest in ((socket.AF_INET, ()), (socket.AF_INET6, (0, 0))):
         try:
             socket.inet_pton(family, host)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         return Resolved(family, (host, port, *rest))
     return None

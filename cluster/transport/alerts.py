@@ -39,7 +39,7 @@ class AlertingObject(ssl.SSLObject):
             raise self._failure
         try:
             super().do_handshake()
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise
         except ssl.SSLError as error:
             self._failure = error

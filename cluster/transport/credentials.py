@@ -68,7 +68,7 @@ class _Certificates:
         """True if the certificate or one of its issuers has expired."""
         return self.lifetime is not None and self.lifetime.ends_s <= time.time()
 
-    def also_trust(self, other: "_Certificates") -> None:
+    def also_trust(self, other: _Certificates) -> None:
         """Also accept certificates that the authorities of ``other`` have signed."""
         for context in (self.accepting, self.dialling):
             trust(context, other.authorities)
@@ -211,7 +211,7 @@ class Credentials:
             return None
         return Way(self._tls, self._certificates.accepting)
 
-    def look(self) -> "Credentials":
+    def look(self) -> Credentials:
         """Read the files again if they have changed. Called before each handshake."""
         self._recheck_flaw()
         if self._offered and self._certificates and self._certificates.has_ended:
@@ -363,7 +363,7 @@ def _are_missing(files: tuple[Path, ...]) -> bool:
     for path in files:
         try:
             path.stat()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError:
             return False

@@ -133,7 +133,7 @@ class Dialer:
             return
         try:
             found = await self._resolver.resolve(configured)
-        except (OSError, UnicodeError):  # also a TimeoutError
+        except OSError, UnicodeError:  # also a TimeoutError
             found = []
         self.has_moved = all(one.address != link.address for one in found)
 

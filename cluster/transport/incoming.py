@@ -26,8 +26,8 @@ class IncomingLink(Connection):
         limits: LinkLimits,
         counters: LinkCounters,
         remote: str,
-        on_up: Callable[["IncomingLink"], None],
-        on_down: Callable[["IncomingLink"], None],
+        on_up: Callable[[IncomingLink], None],
+        on_down: Callable[[IncomingLink], None],
         on_refused: Callable[[str, str], None],
         on_frame: Callable[[str, bytes], None],
     ) -> None:

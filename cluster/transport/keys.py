@@ -43,7 +43,7 @@ class SharedKey:
         """The first bytes of the key's hash, which reveal nothing about the key."""
         return hashlib.sha256(self.secret).digest()[:KEY_ID_BYTES]
 
-    def for_readers(self) -> "SharedKey":
+    def for_readers(self) -> SharedKey:
         """Return the read key that belongs to this Raft key."""
         return SharedKey(hmac.digest(self.secret, READ_LABEL, "sha256"))
 
@@ -106,7 +106,7 @@ def _parse_key(line: str, where: str, prefix: str) -> SharedKey:
         bare = encoded.rstrip("=").encode("ascii")
         padded = bare + b"=" * (-len(bare) % 4)
         secret = base64.b64decode(padded, altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise ConfigError(f"{where}: the key is not base64url") from None
     if len(secret) != SECRET_BYTES:
         raise ConfigError(

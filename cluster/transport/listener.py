@@ -162,7 +162,7 @@ class Listener:
         for _ in range(ACCEPTS_PER_TURN):
             try:
                 sock, addr = listening.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError:
                 # No free descriptors or memory. The socket stays readable, so without a

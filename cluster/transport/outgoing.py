@@ -34,8 +34,8 @@ class OutgoingLink(Connection):
         limits: LinkLimits,
         counters: LinkCounters,
         remote: str,
-        on_up: Callable[["OutgoingLink"], None],
-        on_down: Callable[["OutgoingLink"], None],
+        on_up: Callable[[OutgoingLink], None],
+        on_down: Callable[[OutgoingLink], None],
         on_refused: Callable[[str, str], None],
         on_frame: Callable[[str, bytes], None] | None = None,
     ) -> None:

@@ -210,7 +210,7 @@ class Race:
         if attempt.resolved is None:
             try:
                 found = await self._resolver.resolve(attempt.address)
-            except (OSError, TimeoutError, UnicodeError):
+            except OSError, TimeoutError, UnicodeError:
                 # The next attempt resolves the name again.
                 self._note(attempt, Trouble("the host name cannot be resolved"))
                 return False

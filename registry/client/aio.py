@@ -54,7 +54,7 @@ TIMEOUT_S = 10.0
 
 # The running tasks of ``keep_registered``, each with its client. The references here
 # keep both from being garbage collected.
-_holders: dict[asyncio.Task[None], "AsyncRegistry"] = {}
+_holders: dict[asyncio.Task[None], AsyncRegistry] = {}
 
 
 class AsyncRegistry:
@@ -151,7 +151,7 @@ class AsyncRegistry:
         self._views.feed.on_news = self._reporter.hurry
         trials = Trials(self._asker, self._reporter)
         self.calls = Calls(self._views, self._reporter, trials)
-        self._closer: AsyncGenerator[None, None] | None = None
+        self._closer: AsyncGenerator[None] | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -187,7 +187,7 @@ class AsyncRegistry:
         finally:
             await last_report
 
-    async def _disconnect_with_loop(self) -> AsyncGenerator[None, None]:
+    async def _disconnect_with_loop(self) -> AsyncGenerator[None]:
         # This generator closes the connections when ``asyncio.run`` ends: after all
         # tasks have ended, ``asyncio.run`` closes every open async generator.
         try:

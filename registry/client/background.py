@@ -3,12 +3,10 @@
 import asyncio
 from collections.abc import Coroutine
 from contextvars import Context
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def in_background(work: Coroutine[Any, Any, T], *, name: str) -> asyncio.Task[T]:
+def in_background[T](work: Coroutine[Any, Any, T], *, name: str) -> asyncio.Task[T]:
     """Start a task without the caller's context variables.
 
     They hold the application's current trace and log fields. With them, every later

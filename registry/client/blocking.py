@@ -24,10 +24,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from typing import (
     Any,
     Concatenate,
-    Generic,
-    ParamSpec,
     Self,
-    TypeVar,
     Unpack,
     cast,
     overload,
@@ -63,12 +60,9 @@ from registry.client.watching.disk_cache import MAX_AGE_S
 from registry.client.watching.source import REFRESH_WITHIN_S
 from registry.client.watching.view import HAND_OVER_S, Change, View
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 # The context managers that ``keep_registered`` has entered, each with its client. The
 # references here keep both from being garbage collected.
-_blocks: dict[AbstractContextManager[Registered], "Registry"] = {}
+_blocks: dict[AbstractContextManager[Registered], Registry] = {}
 
 _NO_DEPUTY = (
     "No child process can keep %s registered: %s. A thread does it, which needs uWSGI's"
@@ -78,7 +72,7 @@ _NO_DEPUTY = (
 _log = logging.getLogger("registry.client")
 
 
-class _Blocking(Generic[P, T]):
+class _Blocking[**P, T]:
     """A method of AsyncRegistry that blocks until it is done."""
 
     def __init__(
@@ -89,14 +83,14 @@ class _Blocking(Generic[P, T]):
         # ``inspect`` and mocks with autospec read the signature from ``__wrapped__``.
         self.__wrapped__ = method
 
-    def __call__(self, client: "Registry", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def __call__(self, client: Registry, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return client._run(lambda inner: self._method(inner, *args, **kwargs))
 
     @overload
     def __get__(self, client: None, owner: type) -> Self: ...
     @overload
-    def __get__(self, client: "Registry", owner: type) -> Callable[P, T]: ...
-    def __get__(self, client: "Registry | None", owner: type) -> Self | Callable[P, T]:
+    def __get__(self, client: Registry, owner: type) -> Callable[P, T]: ...
+    def __get__(self, client: Registry | None, owner: type) -> Self | Callable[P, T]:
         if client is None:
             return self
 
@@ -284,7 +278,7 @@ class Registry:
             wait_s=wait_s,
         )
 
-    def watch(self, name: str) -> "BlockingView":
+    def watch(self, name: str) -> BlockingView:
         """Return a view of a service; see AsyncRegistry.watch.
 
         >>> with Registry(URLS) as registry:
@@ -334,7 +328,7 @@ class Registry:
             with suppress(ClientClosed):  # A closed view keeps its last list.
                 self._run(lambda inner: inner.calls.refresh(view))
 
-    def _run(self, work: Callable[[AsyncRegistry], Coroutine[Any, Any, T]]) -> T:
+    def _run[T](self, work: Callable[[AsyncRegistry], Coroutine[Any, Any, T]]) -> T:
         inner, loop = self._running()
         return wait_for(loop, work(inner))
 

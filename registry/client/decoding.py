@@ -9,14 +9,11 @@ error: the list must not seem to be empty.
 from collections.abc import Iterator
 from functools import cache
 from threading import Lock
-from typing import Any, TypeVar, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 import msgspec
 
 from registry.client.forks import PerProcess
-
-T = TypeVar("T")
-
 
 # What ``decode`` raises for a body that it cannot read.
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError)
@@ -35,7 +32,7 @@ def _prepare(kind: Any) -> None:
         msgspec.json.Decoder(kind)
 
 
-def decode(text: bytes, kind: type[T]) -> T:
+def decode[T](text: bytes, kind: type[T]) -> T:
     """Decode a document. Raises one of UNREADABLE.
 
     >>> class Shop(msgspec.Struct):

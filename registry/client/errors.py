@@ -62,7 +62,7 @@ class InvalidRequest(Refused):
     """The request has an invalid field; ``field`` names it."""
 
     @classmethod
-    def of(cls, field: str, detail: str) -> "InvalidRequest":
+    def of(cls, field: str, detail: str) -> InvalidRequest:
         """Build the error that the registry would send, for a client-side check."""
         return cls(detail, code="invalid_field", status=400, field=field)
 

@@ -6,12 +6,9 @@ its hooks. So the library compares process ids wherever a program can enter it.
 
 import os
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """Holds one value per process. The first call in a process creates the value.
 
     This class uses no lock, because a thread of the parent process might have held that

@@ -42,7 +42,7 @@ class Entry(msgspec.Struct, frozen=True):
         is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
         return is_ready and self.breaker == BreakerState.HALF_OPEN
 
-    def as_follower(self) -> "Entry":
+    def as_follower(self) -> Entry:
         """Return a copy of the entry without the tag ``leader``."""
         first, *others = (
             replace(one, tags=without_leader_tag(one.tags))

@@ -15,7 +15,7 @@ import operator
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from registry.client import uwsgi
 from registry.client.aio import AsyncRegistry
@@ -24,8 +24,6 @@ from registry.client.errors import ClientClosed
 from registry.client.forks import PerProcess
 from registry.client.private_apis.greenlets import new_event_loop
 from registry.support.outbound.lookups import Lookups, are_threads_green
-
-T = TypeVar("T")
 
 END_THREAD_WITHIN_S = 5.0
 PAUSE_WITHIN_S = 1.0
@@ -165,7 +163,7 @@ def close_later(client: AsyncRegistry) -> None:
     shared().close_later(client)
 
 
-def wait_for(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+def wait_for[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     """Run ``work`` on the loop of another thread, and return its result.
 
     An interrupt of this thread (ctrl-C) cancels the work. Raises ClientClosed if
@@ -175,7 +173,7 @@ def wait_for(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T
         return _result(loop, work)
 
 
-def _result(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+def _result[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     # A bare lock is safe against ctrl-C. The futures of ``run_coroutine_threadsafe``
     # are not: an interrupt can become a RuntimeError, or block the loop's thread.
     done = threading.Lock()

@@ -2,13 +2,10 @@
 
 import logging
 from functools import lru_cache
-from typing import TypeVar
 
 import msgspec
 
 from registry.client.errors import InvalidRequest
-
-N = TypeVar("N", int, float)
 
 _log = logging.getLogger("registry.client")
 
@@ -23,7 +20,7 @@ def warn_of_unknown(method: str, option: str) -> None:
     _log.warning("%s() has no option %r, and ignores it%s", method, option, advice)
 
 
-def number(value: object, kind: type[N], field: str) -> N:
+def number[N: (int, float)](value: object, kind: type[N], field: str) -> N:
     """Convert a setting, which may be a string, to a number. Raises InvalidRequest."""
     try:
         return msgspec.convert(value, kind, strict=False)

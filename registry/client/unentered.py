@@ -13,12 +13,9 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from registry.client import uwsgi
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 # A warning is logged if the ``with`` block is not entered within this time. It is long,
 # as a program may do its start-up work between the call and the block.
@@ -27,7 +24,7 @@ ENTER_WITHIN_S = 30.0
 _log = logging.getLogger("registry.client")
 
 
-def warns_unless_entered(method: Callable[P, T]) -> Callable[P, T]:
+def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Decorate a method that has ``contextmanager`` or ``asynccontextmanager``."""
 
     @functools.wraps(method)

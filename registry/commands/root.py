@@ -172,7 +172,7 @@ class _Commands(click.Group):
 
     def shell_complete(
         self, ctx: click.Context, incomplete: str
-    ) -> "list[CompletionItem[str]]":
+    ) -> list[CompletionItem[str]]:
         """Suggest names alone: for the help texts, all commands would be imported."""
         from click.shell_completion import CompletionItem
 

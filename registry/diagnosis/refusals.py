@@ -8,7 +8,6 @@ Clients can write anything into these entries, so each field has a maximum lengt
 from collections import deque
 from collections.abc import Collection
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 
@@ -25,8 +24,6 @@ KEPT = 1_000
 MAX_TEXT_CHARS = 300
 # Secrets are hidden before a text is cut, as half a secret may not be recognized.
 MAX_REDACTED_CHARS = 2_000
-
-_Entry = TypeVar("_Entry", bound=msgspec.Struct)
 
 
 class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -133,7 +130,7 @@ class Refusals:
         ]
 
 
-def cut(entry: _Entry) -> _Entry:
+def cut[E: msgspec.Struct, Entry: msgspec.Struct](entry: E) -> E:
     """Cut all texts, and hide secrets: scripts send a token in the place of an id."""
     texts = {
         field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]

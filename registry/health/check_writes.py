@@ -85,7 +85,7 @@ class CheckRenewals:
             renewal.add_done_callback(self._ended)
         self._batches[renewal].append(checked)
 
-    def _ended(self, renewal: "asyncio.Future[Renewed]") -> None:
+    def _ended(self, renewal: asyncio.Future[Renewed]) -> None:
         batch = self._batches.pop(renewal)
         for checked in batch:
             checked.is_renewing = False

@@ -15,7 +15,7 @@ class Deadlines:
         self._due: dict[float, tuple[asyncio.TimerHandle, dict[Deadline, None]]] = {}
 
     def add(
-        self, deadline: "Deadline", loop: asyncio.AbstractEventLoop, after_s: float
+        self, deadline: Deadline, loop: asyncio.AbstractEventLoop, after_s: float
     ) -> float:
         """Return the time at which the deadline will expire."""
         at_s = loop.time() + after_s
@@ -24,7 +24,7 @@ class Deadlines:
         self._due[at_s][1][deadline] = None
         return at_s
 
-    def remove(self, deadline: "Deadline", at_s: float) -> None:
+    def remove(self, deadline: Deadline, at_s: float) -> None:
         """Forget a deadline that has not expired."""
         timer, waiting = self._due[at_s]
         del waiting[deadline]

@@ -18,7 +18,6 @@ from collections.abc import Callable, Hashable
 from heapq import nlargest
 from math import inf
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 from registry.limits.budgets.fair_share import is_refused
 from registry.limits.quotas.census import Census, Family
@@ -33,8 +32,6 @@ MAX_MOVED = 256
 LONG_TIMEOUT_S = 10.0
 # No service has these names, or this prefix.
 _SMALL, _NEW, _LONG = "?small", "?new", " "
-
-K = TypeVar("K", bound=Hashable)
 
 
 def counted_as(service: str, timeout_s: float) -> str:
@@ -129,7 +126,7 @@ def _like(name: str, user: str) -> str:
     return _LONG + user if name.startswith(_LONG) else user
 
 
-class FairQueue(Generic[K]):
+class FairQueue[K: Hashable]:
     """Keys that wait for a place in each of ``limits``, in one queue for each user.
 
     When ``first`` finds no key, the caller must ``regroup``. While keys wait, it must

@@ -79,7 +79,7 @@ def packed(text: str) -> bytes:
         if ":" in bare:
             return socket.inet_pton(socket.AF_INET6, bare)
         raw = socket.inet_pton(socket.AF_INET, bare)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b""
     # Some systems accept leading zeros, which others read as octal.
     return raw if socket.inet_ntoa(raw) == bare else b""

@@ -26,7 +26,7 @@ import asyncio
 from collections.abc import Callable, Hashable
 from functools import partial
 from heapq import heappop, heappush
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places
 from registry.health.guarded_prober import DEFECT
@@ -52,13 +52,8 @@ HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
 SPARE_BUCKETS = 1_000
 
 
-# Names a check.
-Key = TypeVar("Key", bound=Hashable)
-OwnKey = TypeVar("OwnKey", bound=Hashable, contravariant=True)
-
-
-class Owner(Protocol[OwnKey]):
-    """Knows the checks."""
+class Owner[OwnKey: Hashable](Protocol):
+    """Knows the checks, each of which a key names."""
 
     def target(self, key: OwnKey) -> ProbeTarget | None:
         """Return what to probe now, or None to skip the check."""
@@ -67,7 +62,7 @@ class Owner(Protocol[OwnKey]):
         """Take a result, and enter the check again."""
 
 
-class Scheduler(Generic[Key]):
+class Scheduler[Key: Hashable]:
     """Probes each entered check once, when it is due.
 
     Invariant: a key is in one bucket, in one lane, in flight, or not here at all.

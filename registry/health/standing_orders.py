@@ -61,7 +61,7 @@ class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Workers(Prober, Protocol):
     """Other processes that probe. They report to ``standing``, if there is one."""
 
-    standing: "StandingOrders | None"
+    standing: StandingOrders | None
     # Together they begin no probe of an order while they have so many probes.
     room: int
 

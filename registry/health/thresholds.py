@@ -146,8 +146,8 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         status: Status,
         *,
         now_s: float,
-        former: "Judgement | None" = None,
-    ) -> "Judgement":
+        former: Judgement | None = None,
+    ) -> Judgement:
         """Begin with a new registration. It inherits only the flapping."""
         judgement = cls(plan, status)
         judgement._warm_until_s = now_s + min(plan.interval_s, WARM_S)

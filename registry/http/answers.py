@@ -32,7 +32,7 @@ _ENCODING = re.compile(r'-(?:gzip|br)"$')
 Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("Content-Type", "application/json")
 Barrier = Callable[[], "asyncio.Future[None]"]
-AWAITED: "web.RequestKey[asyncio.Future[None]]" = web.RequestKey("awaited")
+AWAITED: web.RequestKey[asyncio.Future[None]] = web.RequestKey("awaited")
 
 
 class Source(msgspec.Struct, frozen=True, gc=False):
@@ -48,7 +48,7 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     # Returns a value that changes with the answer; None: each answer differs.
     version: Callable[[], Hashable]
     # Returns the present answer with status 200; None: only the handler can.
-    render: Callable[[], "Reply | None"]
+    render: Callable[[], Reply | None]
     # Returns the body of the same version in a second of the wall clock; None: only
     # the handler can.
     body_at: Callable[[int], bytes | None] | None = None
@@ -70,7 +70,7 @@ class Reply(msgspec.Struct, gc=False):
     source: Source | None = None
 
     @staticmethod
-    def of(response: web.StreamResponse) -> "Reply":
+    def of(response: web.StreamResponse) -> Reply:
         """Convert a response that is no stream."""
         body = cast(web.Response, response).body or b""
         pieces = body.pieces if isinstance(body, PiecesPayload) else cast(bytes, body)
@@ -145,7 +145,7 @@ class Held(msgspec.Struct, frozen=True):
     # Requests with equal keys wait for the same change.
     key: Hashable
     # Returns a future that is done at the change. It is cancelled when none waits.
-    change: Callable[[], "asyncio.Future[None]"]
+    change: Callable[[], asyncio.Future[None]]
     wait_s: float
     # True if the clients race each other after the change, and only one can win.
     is_race: bool = False

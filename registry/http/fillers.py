@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TypeVar
 
 from registry.limits.budgets.fair_share import WARNING_SHARE
 from registry.limits.budgets.holdings import Holdings
@@ -14,10 +13,8 @@ SAMPLE_SIZE = 200
 # What a thing is used for, such as a watched service; or else its client's address.
 Filler = tuple[FillerKind, str]
 
-T = TypeVar("T")
 
-
-def use_of(
+def use_of[T](
     limit: str, used: int, maximum: int, held: Holdings[T], name: Callable[[T], Filler]
 ) -> LimitUse:
     """Return the row of a limit. ``name`` says what one thing is used for."""

@@ -92,7 +92,7 @@ def problem_response(
     )
 
 
-def error_response(request: "Request", error: RegistryError) -> web.Response:
+def error_response(request: Request, error: RegistryError) -> web.Response:
     """Render the error of a request to our own API."""
     return problem_response(error, asks_itself=PAGE_HEADER in request.headers)
 

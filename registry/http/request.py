@@ -22,9 +22,9 @@ Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
 # Like a ``Lookup``.
 Asked = tuple[Services, str, str, str]
 # What the caller of a request asks for, and its address: see ``callers.note``.
-ASKED: "web.RequestKey[tuple[Asked, str]]" = web.RequestKey("asked")
+ASKED: web.RequestKey[tuple[Asked, str]] = web.RequestKey("asked")
 # The client of a proof of life: see ``callers.sender_of``.
-SENDER: "web.RequestKey[Sender]" = web.RequestKey("sender")
+SENDER: web.RequestKey[Sender] = web.RequestKey("sender")
 
 
 def seen_in(asked: Asked, address: str) -> Iterator[Seen]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from random import Random
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 import msgspec
 from aiohttp import web
@@ -56,8 +56,6 @@ HAS_WAITED = web.RequestKey("has_waited", bool)
 _UNTIL_S = web.RequestKey("until_s", float)
 
 Wake = Callable[[], object]
-
-T = TypeVar("T")
 
 
 class _Watcher(msgspec.Struct, eq=False):
@@ -186,7 +184,9 @@ class Watchers:
                     wake()
                 await lane.pause()
 
-    async def hold(self, request: web.Request, waiting: asyncio.Future[T]) -> T | None:
+    async def hold[T](
+        self, request: web.Request, waiting: asyncio.Future[T]
+    ) -> T | None:
         """Count a request as a watcher until ``waiting`` is done, then wait for a turn.
 
         ``waiting`` is cancelled if the client goes, or its rights change. Raises

@@ -9,7 +9,7 @@ import errno
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -19,8 +19,6 @@ from registry.client.watching.event_stream import Event, EventParser, Garbage
 from registry.support.outbound import client_tls
 from registry.support.outbound.keepalive import STREAM_DEAD_S, keep_alive
 from registry.wire.reading import decode
-
-T = TypeVar("T")
 
 TIMEOUT_S = 5.0
 # A replica sends a comment every 15 s. The library waits as long.
@@ -57,7 +55,7 @@ class Reply(NamedTuple):
     body: bytes
     log_index: int
 
-    def read(self, kind: type[T]) -> T:
+    def read[T](self, kind: type[T]) -> T:
         """Return the body as this type. Raises Failed."""
         try:
             return decode(self.body, kind)

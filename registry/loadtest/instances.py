@@ -3,13 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from ipaddress import IPv4Network
-from typing import TypeVar
 
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.model import TEST_KEY, TEST_VALUE
 from registry.state.catalog.outages.declarations import EXPECT
-
-T = TypeVar("T")
 
 PREFIX = "loadtest-"
 # With this metadata, the end of an instance is no outage, and no mass expiry.
@@ -45,7 +42,7 @@ async def deregister(connection: Connection, service_id: str) -> None:
             raise
 
 
-async def remove_all(
+async def remove_all[T](
     target: Target,
     things: Iterable[T],
     remove: Callable[[Connection, T], Awaitable[None]],

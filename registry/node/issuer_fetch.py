@@ -3,7 +3,7 @@
 import asyncio
 import ssl
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -20,8 +20,6 @@ MAX_DOCUMENT_BYTES = 1024 * 1024
 MAX_KEYS = 100
 DISCOVERY_PATH = "/.well-known/openid-configuration"
 KEYS_PATH = "/openid/v1/jwks"
-
-T = TypeVar("T")
 
 
 class Published(msgspec.Struct, frozen=True):
@@ -80,7 +78,7 @@ async def _keys(issuer: Issuer, pod: Pod | None) -> _Keys:
     return await _get(found.jwks_uri, _Keys, token, tls)
 
 
-async def _ask_api_server(pod: Pod | None, path: str, kind: type[T]) -> T:
+async def _ask_api_server[T](pod: Pod | None, path: str, kind: type[T]) -> T:
     if pod is None:
         raise ValueError(
             "this replica runs in no pod, so the tokens file needs an [[issuer]] with"
@@ -109,7 +107,7 @@ def _read(file: str) -> bytes:
         return source.read(MAX_DOCUMENT_BYTES + 1)
 
 
-async def _get(url: str, kind: type[T], token: str, tls: ssl.SSLContext) -> T:
+async def _get[T](url: str, kind: type[T], token: str, tls: ssl.SSLContext) -> T:
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     connector = aiohttp.TCPConnector(ssl=tls, resolver=SystemResolver())
     async with (
@@ -122,7 +120,7 @@ async def _get(url: str, kind: type[T], token: str, tls: ssl.SSLContext) -> T:
     return _decode(content, kind, url)
 
 
-def _decode(content: bytes | None, kind: type[T], where: str) -> T:
+def _decode[T](content: bytes | None, kind: type[T], where: str) -> T:
     if content is None or len(content) > MAX_DOCUMENT_BYTES:
         raise ValueError(f"{where} is larger than {MAX_DOCUMENT_BYTES} bytes")
     try:

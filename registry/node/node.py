@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 from uuid import uuid4
 
 import structlog
@@ -107,8 +107,6 @@ MAX_PARTLY_REACHABLE = 10
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
-
 
 def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
     """Run one replica in this process until a signal; return the exit code.
@@ -158,7 +156,7 @@ async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> i
             shipper.stop(SHIP_LAST_LINES_WITHIN_S)
 
 
-async def _comes_first(event: asyncio.Event, other: asyncio.Future[T]) -> bool:
+async def _comes_first[T](event: asyncio.Event, other: asyncio.Future[T]) -> bool:
     """Wait for the event or the future; return True if the event is set."""
     asked = asyncio.create_task(event.wait())
     await asyncio.wait((asked, other), return_when=asyncio.FIRST_COMPLETED)
@@ -178,7 +176,7 @@ def _end_start(shipper: Shipper | None) -> NoReturn:
     os._exit(EXIT_OK)
 
 
-async def _start(config: Config, shipper: Shipper | None) -> "RegistryNode | None":
+async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None:
     """Start one replica. If that is refused, log the reason and return None."""
     began_s = time.monotonic()
     log.info("Configuration in force", settings=in_force(config))

@@ -2,17 +2,14 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from registry.limits.budgets.pacer import SLICE, Lane
 
 # The items that are visited at once, so that a small catalog is never half known.
 FIRST_ITEMS = 500
 
-T = TypeVar("T")
 
-
-class CatalogScan(Generic[T]):
+class CatalogScan[T]:
     """Calls ``visit`` for each item. The item may have left the catalog by then."""
 
     def __init__(self, visit: Callable[[T], None], lane: Lane) -> None:

@@ -9,7 +9,6 @@ This happens before the log, so older replicas need not know of it.
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -36,8 +35,6 @@ from registry.support.wording.redaction import (
     restored_url,
 )
 from registry.wire.fields import invalid
-
-P = TypeVar("P", Check, OtherProbe)
 
 # A request is compared with so many of the newest registrations at its address.
 MAX_AT_ADDRESS = 8
@@ -88,7 +85,7 @@ def restored(
     host = canonical_host(sent.host)
     here = [one for one in formers if canonical_host(one.host) == host]
 
-    def usable(probe: P, port: int, field: str) -> P:
+    def usable[P: (Check, OtherProbe)](probe: P, port: int, field: str) -> P:
         path = probe.path
         for former in here:
             for its_port, stored in _unnamed_probes(former, first=field):

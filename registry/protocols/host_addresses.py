@@ -87,7 +87,7 @@ def packed_address(host: str) -> bytes | None:
         return socket.inet_pton(
             socket.AF_INET6 if ":" in host else socket.AF_INET, host
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

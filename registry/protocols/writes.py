@@ -256,6 +256,6 @@ async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
     for _ in range(MAX_TRIES - 1):
         try:
             return await attempt()
-        except (RegistrationChanged, ServiceIdTaken):
+        except RegistrationChanged, ServiceIdTaken:
             continue
     return await attempt()

@@ -78,7 +78,7 @@ class Exchange:
             raise ProxyError(
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
             ) from None
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             if self.protocol.was_stale:
                 raise StaleConnection from None
             if call.waits_for_caller:

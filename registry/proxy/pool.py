@@ -44,7 +44,7 @@ Keep = Callable[[str, Connection], None]
 class Waiting(Protocol):
     """A call that reads its response itself: see ``short_calls``."""
 
-    def received(self, protocol: "InstanceProtocol", data: bytes) -> bool:
+    def received(self, protocol: InstanceProtocol, data: bytes) -> bool:
         """Return False if aiohttp must parse these bytes."""
 
     def hand_over(self) -> None:

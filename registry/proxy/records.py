@@ -25,7 +25,7 @@ MAX_PATH_CHARS = 1_024
 
 
 class CallLog(Protocol):
-    def write(self, record: "CallRecord") -> None: ...
+    def write(self, record: CallRecord) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Recorder:
 
     services: ServiceCounters
     log: CallLog | None = None
-    tracing: "Tracing | None" = None
+    tracing: Tracing | None = None
 
     def refused(
         self, error: ProxyError, request: web.BaseRequest | None = None
@@ -52,7 +52,7 @@ class CallRecord:
     status, error = 0, ""
     # How long the caller has waited for the response headers, or in vain.
     response_s: float | None = None
-    span: "ProxySpan | None" = None
+    span: ProxySpan | None = None
 
     def __init__(
         self,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from aiohttp import ClientPayloadError, web
 from aiohttp.connector import Connection
@@ -45,8 +45,6 @@ TRIAL_BODY_S = 0.5
 TRIAL_STALL_S = 5.0
 LOOK_EVERY_S = 0.05
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
-
-T = TypeVar("T")
 
 
 class Begun(Protocol):
@@ -298,7 +296,7 @@ async def _judge_trial(attempts: Attempts) -> None:
     attempts.report_now()
 
 
-async def connected(attempts: Attempts, connecting: Awaitable[T]) -> T:
+async def connected[T](attempts: Attempts, connecting: Awaitable[T]) -> T:
     """Await a connection. Raises ProxyError.
 
     The only instance gets all the time for connections. If another one is listed

@@ -57,7 +57,7 @@ class ProxySettings:
     instance_tls: ssl.SSLContext | None = None
     status_listener: socket.socket | None = None
     access_log: AccessLog | None = None
-    tracing: "Tracing | None" = None
+    tracing: Tracing | None = None
 
 
 async def serve(

@@ -38,7 +38,7 @@ class CallerConnection(Protocol):
     """A caller's connection."""
 
     # Its short call, until that ends or the handler takes it.
-    short: "ShortCall | None"
+    short: ShortCall | None
     wire: asyncio.Transport
 
     def parse(self, data: bytes) -> None:
@@ -123,7 +123,7 @@ class ShortCalls:
             if not is_sent:
                 call.hand_over()
 
-    def _send(self, call: "ShortCall", request: PlainRequest, target: Target) -> bool:
+    def _send(self, call: ShortCall, request: PlainRequest, target: Target) -> bool:
         attempts, pool = call.attempts, self.relay.pool
         instance = attempts.call.instance
         _, origin, host = pool.place_of(instance)

@@ -49,7 +49,7 @@ class Tracing:
         for name in _NOISY_LOGGERS:
             logging.getLogger(name).setLevel(logging.ERROR)
 
-    def begin(self, request: web.BaseRequest, path: str) -> "ProxySpan":
+    def begin(self, request: web.BaseRequest, path: str) -> ProxySpan:
         """Continue the caller's trace in the running task, or begin one."""
         return ProxySpan(self, request, path)
 

@@ -190,7 +190,7 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
             old = read_saved_ends(file)
-    except (OSError, SnapshotDamaged, NewerFormat):
+    except OSError, SnapshotDamaged, NewerFormat:
         return None  # There is no file, or none that this version could have saved.
     is_earlier = old.cluster_id == summary.cluster_id and old.index <= summary.index
     aside = path.with_name(f"{path.name}.{old.cluster_id}")

@@ -6,7 +6,7 @@ its command is dropped unless it was already proposed; then it may still take ef
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -26,10 +26,9 @@ encode = msgspec.msgpack.Encoder().encode
 
 
 Proposable = AnyCommand | AnyKeyCommand | AnyLockCommand
-Command = TypeVar("Command", bound=Proposable)
 
 
-def with_schema(command: Command) -> Command:
+def with_schema[Command: Proposable](command: Command) -> Command:
     """Return the command with the schema that it needs."""
     schema = needing(command)
     if command.schema == schema:

@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class Shared(asyncio.Future[T]):
+class Shared[T](asyncio.Future[T]):
     """A future that no caller can cancel, since others wait for it.
 
     A caller that is cancelled ends when this future does.

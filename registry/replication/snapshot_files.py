@@ -121,7 +121,7 @@ def is_directory(place: Path) -> bool:
     with refusing(place):
         try:  # From Python 3.14 on, `is_dir` hides every error.
             return stat.S_ISDIR(place.stat().st_mode)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
 
 

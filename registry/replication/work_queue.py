@@ -15,16 +15,12 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextlib import suppress
 from math import inf
-from typing import Generic, TypeVar
 
 # A timer may fire a rounding error too early, and must not be set again at once.
 SHORTEST_WAIT_S = 0.001
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class WorkQueue(Generic[K, V]):
+class WorkQueue[K: Hashable, V]:
     """Without a ``capacity`` it is bounded by the number of keys."""
 
     def __init__(self, *, capacity: int | None = None) -> None:

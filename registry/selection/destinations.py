@@ -63,8 +63,8 @@ _EMPTY_ZONE = "\0"
 Addresses = Collection[tuple[str, int]]
 
 
-class Filter(Protocol):
-    """The caller's own conditions on instances. Hashable."""
+class Filter(Hashable, Protocol):
+    """The caller's own conditions on instances."""
 
     @property
     def tags(self) -> tuple[str, ...]:
@@ -317,7 +317,7 @@ class Callee:
         policy: Policy,
         *,
         uses_reserve: bool = False,
-        former: "Callee | None" = None,
+        former: Callee | None = None,
     ) -> None:
         """``uses_reserve``: weight 0 also gets the calls that exclude all others.
 
@@ -345,7 +345,7 @@ class Callee:
         every = (instance.registration for instance in self._every())
         return frozenset([(r.host, r.port) for r in every if r.datacenter])
 
-    def origin_for(self, other: "Callee", vacated: Addresses) -> _Origin:
+    def origin_for(self, other: Callee, vacated: Addresses) -> _Origin:
         """Return what a failover to another service must leave out."""
         if not (theirs := other._remote_addresses):
             return _DIRECT

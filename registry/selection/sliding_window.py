@@ -42,7 +42,7 @@ class Totals:
     failures: float = 0
     slow: float = 0
 
-    def add(self, other: "Totals", factor: float) -> None:
+    def add(self, other: Totals, factor: float) -> None:
         """Add a multiple of other calls."""
         self.calls += factor * other.calls
         self.failures += factor * other.failures

@@ -5,13 +5,10 @@ values, which count in the memory budget.
 """
 
 from collections import OrderedDict
-from typing import ClassVar, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
+from typing import ClassVar
 
 
-class BoundedMap(OrderedDict[K, V]):
+class BoundedMap[K, V](OrderedDict[K, V]):
     """Keeps the ``most`` entries that were ``put`` last, the oldest first."""
 
     # The number of entries that all maps in this process have evicted.

@@ -2,7 +2,6 @@
 
 import ssl
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -35,9 +34,6 @@ _HINTS = {
     TokenRequired.code: f"set {FILE_SETTING} to a token file, or use --token-file",
     UnknownToken.code: f"{FILE_SETTING} or --token-file must name a known token",
 }
-
-T = TypeVar("T")
-P = TypeVar("P", Copies, ReservedNames)
 
 
 class TargetRegistry:
@@ -109,7 +105,9 @@ class TargetRegistry:
         path = path_of("syncs", sync, "names")
         return (await self._ask(NamesReserved, "POST", path, body)).problems
 
-    async def _pages(self, kind: type[P], sync: str, what: str) -> list[P]:
+    async def _pages[P: (Copies, ReservedNames)](
+        self, kind: type[P], sync: str, what: str
+    ) -> list[P]:
         pages: list[P] = []
         after = None
         while True:
@@ -119,7 +117,7 @@ class TargetRegistry:
                 return pages
             after = following
 
-    async def _ask(
+    async def _ask[T](
         self, kind: type[T], method: str, path: str, body: object = None
     ) -> T:
         try:

@@ -50,7 +50,7 @@ class Latencies:
         self._counts[bisect_left(LATENCY_BOUNDS_S, latency_s)] += count
         self.sum_s += latency_s * count
 
-    def add(self, other: "Latencies") -> None:
+    def add(self, other: Latencies) -> None:
         """Count all latencies of another histogram."""
         self._counts = [a + b for a, b in zip(self._counts, other.counts, strict=True)]
         self.sum_s += other.sum_s

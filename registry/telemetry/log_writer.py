@@ -159,7 +159,7 @@ def writing_to(stream: TextIO) -> Write:
     """
     try:
         descriptor = stream.fileno()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return lambda data: _write_text(stream, data)
     return lambda data: write_all(descriptor, data)
 

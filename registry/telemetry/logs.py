@@ -39,7 +39,7 @@ GATHER_S = 0.01
 
 _writers: list[LineWriter] = []
 # The sink of this process, once logging is configured.
-_sinks: list["LineSink"] = []
+_sinks: list[LineSink] = []
 
 
 def configure(

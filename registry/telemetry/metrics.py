@@ -8,7 +8,7 @@ kind, help and labels of each metric.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -39,11 +39,9 @@ PEER_SILENT_S = 5.0
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
-# The keys of a family are ``Labels``.
+# A family's key is the value of its only label, or a tuple with one for each label.
 Families = Callable[[], Mapping[str, Mapping[Any, float]]]
 HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
-# The value of the only label, or one for each.
-Labels = TypeVar("Labels", bound=str | tuple[str, ...])
 
 
 class Metrics(Counters, Collector):
@@ -216,7 +214,9 @@ def _number(name: str, value: float) -> Metric:
     return _family(name, {(): value})
 
 
-def _family(name: str, series: Mapping[Labels, float]) -> Metric:
+def _family[Labels: str | tuple[str, ...]](
+    name: str, series: Mapping[Labels, float]
+) -> Metric:
     """Return a metric with one number for each combination of label values."""
     kind, text, *_ = row_of(name)
     make = CounterMetricFamily if kind == COUNTER else GaugeMetricFamily
@@ -226,7 +226,9 @@ def _family(name: str, series: Mapping[Labels, float]) -> Metric:
     return family
 
 
-def _histogram(name: str, series: Mapping[Labels, Latencies]) -> Metric:
+def _histogram[Labels: str | tuple[str, ...]](
+    name: str, series: Mapping[Labels, Latencies]
+) -> Metric:
     family = HistogramMetricFamily(name, row_of(name)[1], labels=labels_of(name))
     for values, found in series.items():
         family.add_metric(_listed(values), found.buckets(), sum_value=found.sum_s)

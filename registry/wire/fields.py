@@ -14,7 +14,7 @@ variables only have texts. Every check raises InvalidField.
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -29,9 +29,6 @@ from registry.support.parsing import scalars
 from registry.support.parsing.placeholders import placeholder_in
 from registry.support.wording.visible import visible
 
-Value = TypeVar("Value")
-Other = TypeVar("Other")
-Word = TypeVar("Word", bound=str)
 Schema = Mapping[str, Any]
 
 NAME = re.compile(limits.NAME_PATTERN)
@@ -55,7 +52,7 @@ _JSON_TYPES: dict[type, str] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[Value]):
+class Kind[Value]:
     """What a field may hold."""
 
     # Gets the value that was sent, the field's name for errors, and a context: in a
@@ -63,7 +60,7 @@ class Kind(Generic[Value]):
     check: Callable[[Any, str, Any], Value]
     schema: Schema
 
-    def then(self, convert: Callable[[Value], Other]) -> "Kind[Other]":
+    def then[Other](self, convert: Callable[[Value], Other]) -> Kind[Other]:
         """Return a kind that converts the checked value."""
 
         def check(value: object, field: str, context: object) -> Other:
@@ -71,7 +68,7 @@ class Kind(Generic[Value]):
 
         return Kind(check, self.schema)
 
-    def saying(self, rule: str) -> "Kind[Value]":
+    def saying(self, rule: str) -> Kind[Value]:
         """Return a kind that refuses every wrong value with the same sentence."""
 
         def check(value: object, field: str, context: object) -> Value:
@@ -84,7 +81,7 @@ class Kind(Generic[Value]):
 
 
 @dataclass(frozen=True, slots=True)
-class Field(Generic[Value]):
+class Field[Value]:
     """One row of a table."""
 
     name: str
@@ -106,7 +103,6 @@ class Field(Generic[Value]):
 
 
 Table = Sequence[Field[Any]]
-Row = TypeVar("Row", bound=Field[Any])
 
 
 class Reading(Struct, gc=False):
@@ -135,7 +131,9 @@ class Reading(Struct, gc=False):
         return parsed
 
 
-def reordered(table: Sequence[Row], *first: str | Row) -> tuple[Row, ...]:
+def reordered[Row: Field[Any]](
+    table: Sequence[Row], *first: str | Row
+) -> tuple[Row, ...]:
     """Return a table that begins with these rows, or the rows with these names.
 
     Clients can depend on both orders: generated code follows the order in the OpenAPI
@@ -244,7 +242,7 @@ def matching(pattern: re.Pattern[str], rule: str) -> Kind[str]:
     return Kind(check, pattern_schema(pattern.pattern))
 
 
-def one_of(
+def one_of[Word: str](
     words: Iterable[Word], meant: Callable[[str], str | None] = str
 ) -> Kind[Word]:
     """Return the kind of one of these words. ``meant`` corrects other spellings."""

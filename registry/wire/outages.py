@@ -65,7 +65,7 @@ class OutageList(Struct):
         """The services that are down, newest first."""
         return [one.service_name for one in self.down]
 
-    def only(self, is_wanted: Callable[[str], bool]) -> "OutageList":
+    def only(self, is_wanted: Callable[[str], bool]) -> OutageList:
         """Filter by name. What the answer has left out is still counted."""
         down = [one for one in self.down if is_wanted(one.service_name)]
         unknown = [n for n in self.unknown_names if is_wanted(n.service_name)]

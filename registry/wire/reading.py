@@ -16,6 +16,7 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 from msgspec import Meta, ValidationError, inspect
 
+# A `type` alias would hide the annotation from `_shape_of`.
 T = TypeVar("T")
 
 # A field that every version sends, and whose empty value would mislead the reader.
@@ -48,7 +49,7 @@ def if_missing(value: object) -> Meta:
     return Meta(extra={"if_missing": value})
 
 
-def read(document: object, kind: type[T]) -> T:
+def read[T](document: object, kind: type[T]) -> T:
     """Convert parsed JSON by the rules above. Raises msgspec.ValidationError."""
     with _LOCK:
         try:
@@ -58,7 +59,7 @@ def read(document: object, kind: type[T]) -> T:
             return fitted
 
 
-def decode(content: bytes, kind: type[T]) -> T:
+def decode[T](content: bytes, kind: type[T]) -> T:
     """Like ``read``, but faster for a large answer. Raises msgspec.DecodeError."""
     try:
         with _LOCK:

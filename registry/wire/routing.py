@@ -142,7 +142,7 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     # until a stream with `X-Registry-Defers` gets any event of that service, or ends.
     defer_ms: dict[str, int] | UnsetType = UNSET
 
-    def __add__(self, other: "ReportAnswer") -> "ReportAnswer":
+    def __add__(self, other: ReportAnswer) -> ReportAnswer:
         defer_ms = (self.defer_ms or {}) | (other.defer_ms or {})
         return ReportAnswer(
             self.accepted + other.accepted,

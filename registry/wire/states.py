@@ -229,7 +229,7 @@ class HealthList(Struct):
         """Count the services in this state, also those that are left out."""
         return self.counts.get(health, 0)
 
-    def only(self, is_wanted: Callable[[str], bool]) -> "HealthList":
+    def only(self, is_wanted: Callable[[str], bool]) -> HealthList:
         """Filter by name. What the answer has left out is still counted."""
         counts, kept = dict(self.counts), []
         for one in self.services:

@@ -83,7 +83,7 @@ class Line:
         self._headers = {"X-Consul-Token": token} if token else {}
         self.close = self._connection.close
 
-    def another(self) -> "Line":
+    def another(self) -> Line:
         return Line(self.url, self.token, self._tls)
 
     def send(self, sent: Sent) -> None:

@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 import grpc
 import httpx
@@ -44,8 +44,6 @@ REPLICAS_NAME = "replicas.service.consul"
 CALLS = 12
 REJECTIONS = "registry_xds_rejections_total"
 REJECTED = "An xDS client rejected its configuration"
-
-AnyCaller = TypeVar("AnyCaller", bound=Caller)
 
 
 class Instance(health_pb2_grpc.HealthServicer):
@@ -325,14 +323,14 @@ class XdsSite:
             finally:
                 envoy.kill()
 
-    def _keep(self, caller: AnyCaller) -> AnyCaller:
+    def _keep[AnyCaller: Caller](self, caller: AnyCaller) -> AnyCaller:
         self._stack.callback(caller.kill)
         self.callers.append(caller)
         return caller
 
     # -- what is expected of them
 
-    def until(
+    def until[AnyCaller: Caller](
         self,
         is_done: Callable[[AnyCaller], bool],
         what: str,

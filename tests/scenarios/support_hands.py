@@ -6,13 +6,11 @@ Time, syncs and frames move only when the test says so.
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from cluster.ports import LinkEvents
 from cluster.state_machine import UnknownCommand
 from tests.support.one_by_one import OneByOne
-
-T = TypeVar("T")
 
 NO_BOUND = 1 << 62
 
@@ -51,7 +49,7 @@ class HandWorker:
         # What callbacks raised; an event loop logs that and goes on.
         self.logged: list[Exception] = []
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],

@@ -41,7 +41,7 @@ class Stage:
         timing: Timing = PATIENT,
         limits: Limits = SMALL,
         founded: str | None = None,
-    ) -> "Stage":
+    ) -> Stage:
         """Start replicas named by the letters of ``names``, and link them all."""
         stage = cls(timing)
         members = tuple(names)

@@ -32,7 +32,7 @@ class KeepsTheBatch(Batcher):
         super()._expire(now_s, waiting=waiting, in_flight=in_flight)
 
 
-async def _play(kind: type[Batcher]) -> tuple[Stage, "asyncio.Future[Applied]"]:
+async def _play(kind: type[Batcher]) -> tuple[Stage, asyncio.Future[Applied]]:
     stage = await Stage.open("abc")
     node = stage["b"].node
     batcher = kind(

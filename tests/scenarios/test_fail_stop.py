@@ -4,14 +4,11 @@ The mistake here: the leader's journal fails to note its syncs.
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from cluster.fail_stop import FailStopWorker
 from cluster.raft.journal import RaftJournal
 from tests.scenarios.support_actor import Attempt
 from tests.scenarios.support_stage import Stage
-
-T = TypeVar("T")
 
 
 class Mistaken(RaftJournal):
@@ -25,7 +22,7 @@ class Mistaken(RaftJournal):
 class Unguarded(FailStopWorker):
     """Without the guard: the event loop logs what a callback raises, and goes on."""
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],

@@ -27,7 +27,7 @@ class SlowLinks:
         }
 
     @classmethod
-    async def open(cls) -> "SlowLinks":
+    async def open(cls) -> SlowLinks:
         stage = await Stage.open("abc")
         stage.elect("a", "b", "c")
         stage.run()

@@ -240,7 +240,7 @@ def test_only_the_recovery_of_a_check_may_say_unhealthy_without_a_failed_probe(
             cause=f"at position {log.position}",
             at_ms=T0_MS,
             by_check=True,
-            findings=tuple(map(CheckFinding, "ab", found)),
+            findings=tuple(map(CheckFinding, "ab", found, strict=False)),
         )
         log.apply(command)
 

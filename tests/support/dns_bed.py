@@ -117,7 +117,7 @@ class DnsBed:
         for number in range(count):
             self.add(f"10.0.{number >> 8}.{number & 255}", name=name)
 
-    def restore(self, other: "DnsBed") -> None:
+    def restore(self, other: DnsBed) -> None:
         """Install a snapshot of another catalog."""
         for _ in self.machine.restore(iter(other.machine.snapshot())):
             pass

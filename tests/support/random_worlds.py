@@ -57,7 +57,7 @@ class World:
     # The link's `--failover-for`.
     fails_over: tuple[str, ...] = ()
 
-    def having(self, name: str, **fields) -> "World":
+    def having(self, name: str, **fields) -> World:
         """Return this world with some fields of one service replaced."""
         service = replace(self.services[name], **fields)
         return replace(self, services=self.services | {name: service})

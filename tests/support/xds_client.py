@@ -66,7 +66,7 @@ class XdsStream:
         request = self._request(type_url=str(kind), node=node, **fields)
         try:
             await self.call.write(request.SerializeToString())
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             return  # ``end`` tells why.
 
 

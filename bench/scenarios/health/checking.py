@@ -99,12 +99,12 @@ class Use(msgspec.Struct, frozen=True):
     workers: float
 
     @classmethod
-    def so_far(cls, peer: Peer, leader: int) -> "Use":
+    def so_far(cls, peer: Peer, leader: int) -> Use:
         """Read the clocks of a peer's servers and of their children."""
         workers_s = sum(map(children_cpu_s, peer.pids))
         return cls(cpu_s(peer.pids) + workers_s, main_thread_cpu_s(leader), workers_s)
 
-    def cores_since(self, before: "Use", seconds: float) -> "Use":
+    def cores_since(self, before: Use, seconds: float) -> Use:
         """Return the cores that were used between two readings."""
         return Use(
             (self.total - before.total) / seconds,

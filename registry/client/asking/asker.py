@@ -18,7 +18,6 @@ import random as random_module
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -69,7 +68,6 @@ _CHECK_S = 1.0
 # replicas much sooner.
 LONG_WAIT_S = 1.0
 
-T = TypeVar("T")
 
 _log = logging.getLogger("registry.client")
 
@@ -120,7 +118,7 @@ class Asker:
         """The timeout of a call, unless the call has its own."""
         return self._timeout_s
 
-    def sibling(self, *, final_code: str) -> "Asker":
+    def sibling(self, *, final_code: str) -> Asker:
         """Return a copy of this Asker that has its own retry budget.
 
         If a replica responds with 503 and the error code ``final_code``, the copy
@@ -411,7 +409,7 @@ def now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def decoded(answer: ReplicaResponse, kind: type[T]) -> T:
+def decoded[T](answer: ReplicaResponse, kind: type[T]) -> T:
     """Parse a response. Raises Refused if it is not a registry's."""
     try:
         return decode(answer.body, kind)

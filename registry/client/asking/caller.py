@@ -22,7 +22,7 @@ _is_unnoted = ContextVar("is_unnoted", default=False)
 _fails_over = ContextVar("fails_over", default=False)
 # The caller names of this process's open clients, in the order of their creation.
 # Threads share this dict without a lock, so they iterate over a copy.
-_open: dict[weakref.ref["CallerName"], None] = {}
+_open: dict[weakref.ref[CallerName], None] = {}
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from contextvars import Context
 from functools import partial
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, TypedDict, Unpack
 
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.bodies import Bodies
@@ -80,8 +80,6 @@ CASE_NOTE = (
     "HTTP libraries write the name in a URL in lower case. If the service's name has"
     " capitals, percent-encode them: registry://%4Frder%53ervice/ is OrderService"
 )
-
-T = TypeVar("T")
 
 
 class Choice(TypedDict, total=False):
@@ -224,7 +222,7 @@ class Calls:
         await asyncio.gather(*beginning, return_exceptions=True)
         await self._trials.close()
 
-    async def _once(
+    async def _once[T](
         self,
         begin: Callable[[T], Coroutine[Any, Any, View]],
         key: T,
@@ -401,7 +399,7 @@ class Calls:
 
         try:
             found = await alike(wanted.name, read)
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             # A token that is limited to some services may not list all names.
             return wanted.name
         names = list(dict.fromkeys(meant[name] or name for name in found))

@@ -161,7 +161,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
         default_factory=lambda: (FirstTries(0),)
     )
 
-    def add(self, other: "Counts") -> None:
+    def add(self, other: Counts) -> None:
         """Add other counts of the same instance."""
         self.ok += other.ok
         self.slow += other.slow

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 from weakref import finalize
 
 import aiohttp
@@ -33,8 +33,6 @@ from registry.client.picking.outcomes import CANCELLED, outcome_of
 from registry.client.private_apis import uvloop_repair
 from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
 from registry.support.outbound.resolver import SystemResolver
-
-_T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 
 _Request = AbstractAsyncContextManager[aiohttp.ClientResponse]
 
@@ -158,14 +156,15 @@ class ServiceSession:
 
         async def send(there: URL, **limited: Any) -> aiohttp.ClientWebSocketResponse:
             del limited["timeout"]  # ws_connect gives this option another meaning.
-            socket: aiohttp.ClientWebSocketResponse
-            socket = await self._session.ws_connect(there, **options | limited)
+            socket: aiohttp.ClientWebSocketResponse = await self._session.ws_connect(
+                there, **options | limited
+            )
             return socket
 
         async with self._sent("GET", target, options, send) as (socket, _), socket:
             yield socket
 
-    def _target(self, url: str | URL) -> "_Target | None":
+    def _target(self, url: str | URL) -> _Target | None:
         """Parse the URL of a service; return None for other URLs."""
         text = str(url)
         if self._base_url and "://" not in text.partition("?")[0]:
@@ -180,15 +179,15 @@ class ServiceSession:
         return _Target(name, login, found[3], is_encoded=is_parsed)
 
     @asynccontextmanager
-    async def _sent(
+    async def _sent[T: (aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)](
         self,
         method: str,
-        target: "_Target",
+        target: _Target,
         options: dict[str, Any],
-        send: Callable[..., Awaitable[_T]],
+        send: Callable[..., Awaitable[T]],
         *,
         has_stream: bool = False,
-    ) -> AsyncIterator[tuple[_T, Call]]:
+    ) -> AsyncIterator[tuple[T, Call]]:
         """Try one instance after another; yield the final response and its call."""
         calls, timeout = self._registry.calls, self._timeout(options)
         connect_s = _least(timeout.total, timeout.connect, timeout.sock_connect)

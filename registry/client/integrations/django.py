@@ -28,7 +28,7 @@ def own_hosts() -> list[str]:
     """
     try:
         found = list(_of_interfaces())
-    except (OSError, TypeError):  # A sandbox forbids it, or this is Windows.
+    except OSError, TypeError:  # A sandbox forbids it, or this is Windows.
         found = _of_host_name()
     hosts = (f"[{one}]" if ":" in one else one for one in found)
     return list(dict.fromkeys(["localhost", "127.0.0.1", *hosts]))

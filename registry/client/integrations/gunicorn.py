@@ -197,7 +197,7 @@ class _Helper:
             self._link.settimeout(max(0.0, until_s - time.monotonic()))
             try:
                 data = self._link.recv(65_536)
-            except (BlockingIOError, TimeoutError):
+            except BlockingIOError, TimeoutError:
                 return
             except OSError:
                 data = b""

@@ -130,7 +130,7 @@ class LockBlock:
                         yield lock
                 finally:
                     await contender.release()
-        except (LockLost, ClientClosed):
+        except LockLost, ClientClosed:
             while DEPARTURES.holds_signal:
                 await asyncio.sleep(_SIGNAL_LOOK_S)
             raise
@@ -152,7 +152,7 @@ class LockBlock:
                     if pid == os.getpid():
                         with suppress(ClientClosed):
                             run(contender.release())
-        except (LockLost, ClientClosed):
+        except LockLost, ClientClosed:
             # After a SIGTERM, delay this error until the program has got the signal, so
             # that it ends without a traceback. Only the outermost lock block may wait
             # here: the library holds the signal back until the outer blocks have ended,

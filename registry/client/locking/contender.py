@@ -244,7 +244,7 @@ class Contender:
                 shown, self._url, sent_s = await self._requests.take(
                     self._path + query, self._terms, within_s=limit_s
                 )
-            except (Refused, ClientClosed):
+            except Refused, ClientClosed:
                 self._may_hold = may_hold
                 raise
             lock = Lock(

@@ -109,8 +109,9 @@ async def _register(
     sent.set()
     if service_id := options.get("service_id"):
         _lock(locks_fd, str(service_id), fcntl.LOCK_SH)
+    undrained: dict[str, Any] = {**options, "drain_s": 0.0}
     try:
-        kept.append(await registry.keep_registered(**options | {"drain_s": 0.0}))
+        kept.append(await registry.keep_registered(**undrained))
         _send(writer, "id", kept[-1].service_id)
     except RegistryError as error:
         level = logging.ERROR if kept else logging.CRITICAL
@@ -158,7 +159,7 @@ async def _is_accepting(bind: str | list[Any]) -> bool:
             with closing(writer):
                 writer.write_eof()
                 await reader.read(1)
-    except (ConnectionError, TimeoutError):
+    except ConnectionError, TimeoutError:
         return False
     except OSError as error:
         _log.warning("Registering without waiting for a worker: %s", error)

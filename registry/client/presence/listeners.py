@@ -48,7 +48,7 @@ def _hosts(port: int, states: int) -> set[str]:
         for family in (socket.AF_INET, socket.AF_INET6):
             try:
                 found |= _ask_kernel(family, port, states)
-            except (OSError, struct.error):
+            except OSError, struct.error:
                 continue
     return found
 

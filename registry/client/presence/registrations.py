@@ -99,7 +99,7 @@ class Registrations:
                 self._renew_others_at(keeper)
             if self._is_closed:
                 raise ClientClosed("this client is closed")
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             # Deregister, because a cancelled request to register may still take effect.
             await self.end(keeper)
             raise

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from msgspec.structs import replace
@@ -25,8 +24,6 @@ from registry.client.asking.caller import CALLER_SETTING
 from registry.client.background import in_background
 from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
 from registry.support.outbound.lookups import Lookups, has_lookups
-
-T = TypeVar("T")
 
 MAX_AGE_S = 3_600.0
 # The pause between two rounds of writes.
@@ -285,7 +282,7 @@ class DiskCache:
             self._pruned_s = time.monotonic() if prunes else self._pruned_s
             await self._in_thread(partial(files.write, due, prunes=prunes))
 
-    def _in_thread(self, job: Callable[[], T]) -> "asyncio.Task[T | None]":
+    def _in_thread[T](self, job: Callable[[], T]) -> asyncio.Task[T | None]:
         """Run a job in a daemon thread; the result is None if the job fails.
 
         Python's own pool would make the process wait at exit for a disk that hangs.

@@ -5,11 +5,8 @@ block of events, and only the last event of a block has an id.
 """
 
 from dataclasses import dataclass
-from typing import TypeVar
 
 from registry.client.decoding import UNREADABLE, decode
-
-T = TypeVar("T")
 
 # The limit for a line or an event. It is generous: an instance has at most 64 KiB.
 MAX_LINE_BYTES = 1024 * 1024
@@ -31,7 +28,7 @@ class Event:
     data: bytes
     id: str = ""
 
-    def decoded(self, kind: type[T]) -> T:
+    def decoded[T](self, kind: type[T]) -> T:
         """Return the event's data as this type. Raises Garbage."""
         try:
             return decode(self.data, kind)

@@ -10,15 +10,13 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from registry.client.asking.asker import URGENT_TRY_S, Asker, now_s
 from registry.client.asking.transport import FAILURES, Transport
 from registry.client.errors import ClientClosed, Refused, Unavailable
 from registry.client.watching.disk_cache import DiskCache
 from registry.client.watching.list_files import SavedList
-
-T = TypeVar("T")
 
 PATIENCE_S = 0.1
 PROBE_S = 0.7
@@ -38,7 +36,7 @@ class Fallback:
         self._probing = asyncio.Lock()
         self._is_down, self._probed_s = False, -math.inf
 
-    async def race(
+    async def race[T](
         self,
         read: Callable[[], Coroutine[Any, Any, T]],
         name: str,

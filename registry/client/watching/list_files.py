@@ -101,7 +101,7 @@ class ListFiles:
         self._prefix = f"{_hash(repr((caller, cluster.id or cluster.given)))}-"
         self._cluster_name = f"{_hash(caller)}-{_hash(repr(cluster.given))}.cluster"
 
-    def of(self, cluster_id: str, members: Sequence[str]) -> "ListFiles":
+    def of(self, cluster_id: str, members: Sequence[str]) -> ListFiles:
         """Return this caller's files for the cluster with this id."""
         cluster = Cluster(self.cluster.given, cluster_id, tuple(members))
         return ListFiles(self.folder, self._caller, self.max_age_s, cluster)
@@ -131,7 +131,7 @@ class ListFiles:
             saved = msgspec.json.decode(body, type=SavedList)
         except FileNotFoundError:
             return NO_FILE
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             return "its file is damaged, or has another format"
         if (age_s := time.time() - saved.confirmed_s) > self.max_age_s:
             return f"it is {age_s:.0f} s old, and the limit is {self.max_age_s:.0f} s"

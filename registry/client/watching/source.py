@@ -112,7 +112,7 @@ class ViewSource:
                 for one in (view, *view.standbys):
                     listing = await self._read(one.name, is_cache=True, is_unnoted=True)
                     self.feed.refresh(one.name, listing)
-        except (RegistryError, TimeoutError):
+        except RegistryError, TimeoutError:
             view.fresh_until_s = time.monotonic() + REFRESH_AGAIN_S
         else:
             view.fresh_until_s = time.monotonic() + FRESH_S

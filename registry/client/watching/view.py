@@ -100,7 +100,7 @@ class _Plan(NamedTuple):
 
     inputs: object
     destinations: list[Destination]
-    by_name: dict[str, tuple["View", tuple[Destination, ...]]]
+    by_name: dict[str, tuple[View, tuple[Destination, ...]]]
 
 
 class Freshness:
@@ -173,7 +173,7 @@ class View:
     """
 
     def __init__(
-        self, name: str, freshness: Freshness, close: Callable[["View"], None]
+        self, name: str, freshness: Freshness, close: Callable[[View], None]
     ) -> None:
         self.name = name
         self.instances: tuple[Instance, ...] = ()
@@ -307,7 +307,7 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags = (),
         wait_s: float = 0.0,
-    ) -> tuple["View", Instance]:
+    ) -> tuple[View, Instance]:
         """Like ``pick``, but also return the view that has the instance.
 
         If no instance has the ``tags`` because they may be moving to another instance,

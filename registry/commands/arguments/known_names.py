@@ -8,7 +8,6 @@ import os
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import urlencode
 
 from click import Context, Parameter
@@ -45,8 +44,6 @@ MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
 # Sorts after every other character.
 LAST = "\U0010ffff"
-
-T = TypeVar("T")
 
 
 def service_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
@@ -90,7 +87,7 @@ def _outages(context: Context) -> OutageList:
     return _if_known(context, path, OutageList) or NO_OUTAGES
 
 
-def _if_known(context: Context, path: str, wanted: type[T]) -> T | None:
+def _if_known[T](context: Context, path: str, wanted: type[T]) -> T | None:
     """Ignore a path that an older replica lacks, so that other suggestions remain."""
     try:
         return _ask(context, path, wanted)
@@ -206,7 +203,7 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
     return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
 
 
-def _ask(context: Context, path: str, wanted: type[T]) -> T:
+def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
     """Ask all replicas at once, as time is short, and return the first answer."""
     typed = _typed(context)
     # A group, such as `policy NAME`, has no --url of its own.
@@ -226,7 +223,7 @@ def _typed(context: Context) -> dict[str, object]:
     return (_typed(context.parent) if context.parent else {}) | own
 
 
-def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
+def _first_answer[T](urls: list[str], path: str, wanted: type[T]) -> T:
     token = authorization_for(urls)
 
     def ask_one(url: str) -> T:

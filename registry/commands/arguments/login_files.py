@@ -1,7 +1,7 @@
 """``--token-file`` and ``--ca-file``, and suggested commands that repeat them."""
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -9,7 +9,6 @@ import click
 from click.core import ParameterSource
 
 from registry.client import authorities, credentials, file_options
-from registry.commands.arguments.options import F
 from registry.commands.failures import WrongSetting
 
 TOKEN_OPTION, CA_OPTION = "--token-file", "--ca-file"
@@ -21,7 +20,7 @@ _OPTIONS = {
 }
 
 
-def add_options(command: F, *, has_ca_option: bool) -> F:
+def add_options[F: Callable[..., object]](command: F, *, has_ca_option: bool) -> F:
     """Add the options. Their values take effect by ``in_use``."""
     for name in (CA, TOKEN) if has_ca_option else (TOKEN,):
         option, variable, text = _OPTIONS[name]

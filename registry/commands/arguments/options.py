@@ -3,7 +3,7 @@
 import math
 import re
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click import Context, Parameter
@@ -19,7 +19,6 @@ from registry.support.parsing.check_settings import (
     check_of,
 )
 
-F = TypeVar("F", bound=Callable[..., object])
 LOOPBACK = "127.0.0.1"
 
 
@@ -104,7 +103,7 @@ class WholeSeconds(_InSeconds, click.IntRange):
     """A range of whole seconds."""
 
 
-def for_option(until: str) -> Callable[[F], F]:
+def for_option[F: Callable[..., object]](until: str) -> Callable[[F], F]:
     """Make ``--for``; ``until`` says what ends an order that has no time limit."""
     text = f"End it after this time, such as 90 or 5m. Default: until {until}."
     return click.option(
@@ -112,7 +111,9 @@ def for_option(until: str) -> Callable[[F], F]:
     )
 
 
-def reason_option(*, required: bool = False) -> Callable[[F], F]:
+def reason_option[F: Callable[..., object]](
+    *, required: bool = False
+) -> Callable[[F], F]:
     return click.option(
         "--reason",
         required=required,
@@ -161,7 +162,7 @@ _INSTANCE_OPTIONS = (
 )
 
 
-def instance_options(command: F) -> F:
+def instance_options[F: Callable[..., object]](command: F) -> F:
     """Add what `register` and `run` pass on; ``instance_fields`` reads it."""
     for option in reversed(_INSTANCE_OPTIONS):
         command = option(command)
@@ -170,7 +171,7 @@ def instance_options(command: F) -> F:
 
 def instance_fields(given: dict[str, Any]) -> dict[str, Any]:
     """Turn ``instance_options`` into a registration's fields. Raises WrongSetting."""
-    fields = given | {"metadata": parse_metadata(given["metadata"])}
+    fields: dict[str, Any] = {**given, "metadata": parse_metadata(given["metadata"])}
     times = fields.pop("interval"), fields.pop("timeout")
     try:
         check = check_of("--", fields["check"], fields["health_endpoint"], *times)

@@ -9,7 +9,7 @@ from functools import partial
 from http import HTTPStatus
 from http.client import HTTPResponse
 from ssl import SSLCertVerificationError, SSLError
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -58,9 +58,6 @@ NO_ADDRESS = "its address is not known"
 # Without these fields of `GET /cluster`, the doctor would misjudge a replica.
 JUDGED_FIELDS = ("node_id", "role", "term", "index", "leader")
 
-A = TypeVar("A")
-T = TypeVar("T")
-
 
 # -- what is known of a replica
 
@@ -76,7 +73,7 @@ class Place(NamedTuple):
     # True if only that address has answered, so the name is not worth another wait.
     is_name_outdated: bool = False
     # Where to ask if this place fails.
-    fallback: "Place | None" = None
+    fallback: Place | None = None
 
 
 def _place_of(member: Member) -> Place:
@@ -397,7 +394,7 @@ def with_addresses(
     }
 
 
-def _read_each(
+def _read_each[T](
     places: Mapping[str, Place],
     path: str,
     token: Authorization,
@@ -431,7 +428,7 @@ def _read_each(
     return answers, {n: r for n, r in results.items() if isinstance(r, str)}
 
 
-def _at_once(ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
+def _at_once[A, T](ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
     """Call ``ask_one`` for all values at the same time; return the results by key."""
     with ThreadPoolExecutor(MAX_REPLICAS) as pool:
         answers = {name: pool.submit(ask_one, one) for name, one in asked.items()}

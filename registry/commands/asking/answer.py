@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -13,8 +12,6 @@ from registry.commands.printing.output import plain
 from registry.errors import TokenRequired, UnknownToken
 from registry.wire.problems import Problem
 from registry.wire.reading import read
-
-T = TypeVar("T")
 
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
@@ -38,7 +35,7 @@ class JsonAnswer:
     @classmethod
     def of(
         cls, status: int, content: bytes, *, repeated: bool = False, age_ms: int = 0
-    ) -> "JsonAnswer":
+    ) -> JsonAnswer:
         """Read the content of an answer."""
         try:
             body: object = json.loads(content)
@@ -46,7 +43,7 @@ class JsonAnswer:
             body = content[:200].decode("utf-8", "replace")
         return cls(status, body, repeated, age_ms)
 
-    def read(self, kind: type[T]) -> T:
+    def read[T](self, kind: type[T]) -> T:
         """Return the body as its wire type. Raises Unavailable if it is no such one."""
         return read_as(self.body, kind)
 
@@ -96,7 +93,7 @@ class JsonAnswer:
         return plain(f"{detail or 'refused'} ({code})")
 
 
-def read_as(document: object, kind: type[T]) -> T:
+def read_as[T](document: object, kind: type[T]) -> T:
     """Convert parsed JSON to a wire type. Raises Unavailable if it does not fit."""
     try:
         return read(document, kind)
@@ -120,7 +117,7 @@ def _merged(known: object, sent: object) -> object:
         if len(known) < len(sent):
             by_name = {one["service_name"]: one for one in sent}
             sent = [by_name[one["service_name"]] for one in known]
-        return list(map(_merged, known, sent))
+        return list(map(_merged, known, sent, strict=False))
     return known
 
 

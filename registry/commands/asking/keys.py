@@ -39,7 +39,7 @@ class StoredKey:
     index: int = 0
     session: str = ""
 
-    def has_content_of(self, other: "StoredKey | None") -> bool:
+    def has_content_of(self, other: StoredKey | None) -> bool:
         """True if the other key exists, with the same value and flags."""
         return (other and (other.value, other.flags)) == (self.value, self.flags)
 

@@ -34,7 +34,6 @@ from registry.client.asking.plain_http import (
 from registry.client.asking.reasons import NOT_A_REGISTRY, reason
 from registry.client.credentials import Authorization, Rotation
 from registry.commands.arguments import login_files
-from registry.commands.arguments.options import F
 from registry.commands.asking import own_replica
 from registry.commands.asking.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
 from registry.commands.failures import (
@@ -92,7 +91,9 @@ MAX_PAGES = 1000
 # -- options
 
 
-def target_options(command: F, *, has_ca_option: bool = True) -> F:
+def target_options[F: Callable[..., object]](
+    command: F, *, has_ca_option: bool = True
+) -> F:
     """Give a command all that it needs to ask a cluster.
 
     It gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and tells about

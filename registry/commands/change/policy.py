@@ -93,7 +93,7 @@ class _PolicyGroup(click.Group):
 
     def shell_complete(
         self, context: click.Context, incomplete: str
-    ) -> "list[CompletionItem[str]]":
+    ) -> list[CompletionItem[str]]:
         """Suggest services after `edit`, and the commands after a NAME."""
         from click.shell_completion import CompletionItem
 

@@ -160,7 +160,7 @@ def import_(
     show = partial(_print_json, results) if output == "json" else _print_lines
     first_round = ExitStack()
 
-    def report(events: "Sequence[ImportEvent]") -> None:
+    def report(events: Sequence[ImportEvent]) -> None:
         first_round.close()
         show(events)
 
@@ -249,7 +249,7 @@ def authorities(file: str) -> ssl.SSLContext:
         raise failures.WrongSetting(f"--ca-file {file}: {error}") from None
 
 
-def _print_lines(events: "Sequence[ImportEvent]") -> None:
+def _print_lines(events: Sequence[ImportEvent]) -> None:
     """Print a line for each service, and the number of each result."""
     if not events:
         say("nothing is registered there")
@@ -266,7 +266,7 @@ def _print_lines(events: "Sequence[ImportEvent]") -> None:
     say(", ".join(f"{count} {word}" for word, count in counts.items()))
 
 
-def _print_json(results: Iterable[str], events: "Sequence[ImportEvent]") -> None:
+def _print_json(results: Iterable[str], events: Sequence[ImportEvent]) -> None:
     """Print one line of JSON with the services by result."""
     document: dict[str, list[dict[str, object]]] = {result: [] for result in results}
     for one in events:

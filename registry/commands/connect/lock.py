@@ -201,7 +201,7 @@ async def _with_lock(
                 await contender.release()
 
 
-async def _acquire(contender: "Contender", urls: list[str], options: _Options) -> Lock:
+async def _acquire(contender: Contender, urls: list[str], options: _Options) -> Lock:
     began_s, wait_s = now_s(), options.wait_s
 
     def left_s() -> float | None:

@@ -21,13 +21,7 @@ from registry.client.asking.caller import CALLER_SETTING
 from registry.client.authorities import trusting_setting
 from registry.client.calling.names import UrlName, check_name, url_name
 from registry.client.errors import InvalidRequest
-from registry.commands.arguments.options import (
-    LOOPBACK,
-    Count,
-    F,
-    Seconds,
-    listen_address,
-)
+from registry.commands.arguments.options import LOOPBACK, Count, Seconds, listen_address
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
@@ -54,7 +48,9 @@ UNDER_RUN_GRACE_S = 1.0
 _CA_BUNDLE = "SSL_CERT_FILE"
 
 
-def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
+def _setting[F: Callable[..., object]](
+    option: str, *names: str, **details: Any
+) -> Callable[[F], F]:
     """Add an option that the environment can give, too, as under `registry run`."""
     variable = f"SERVICE_REGISTRY_PROXY_{option[2:].upper().replace('-', '_')}"
     shown = details.get("default") != ""
@@ -273,7 +269,7 @@ def proxy(
             runner.run(_serve(settings, registry, is_under_run=under_run is not None))
 
 
-def _access_log(path: str, caller: str) -> "AccessLog":
+def _access_log(path: str, caller: str) -> AccessLog:
     from registry.proxy.access_log import AccessLog
 
     try:
@@ -282,7 +278,7 @@ def _access_log(path: str, caller: str) -> "AccessLog":
         raise WrongSetting(f"--access-log {path}: {error.strerror}") from None
 
 
-def _tracing(caller: str) -> "Tracing | None":
+def _tracing(caller: str) -> Tracing | None:
     """Only warn of a failure: the variables OTEL_* may be meant for another program."""
     try:
         from registry.proxy.tracing import Tracing
@@ -319,7 +315,7 @@ def import_modules() -> None:
 
 
 async def _serve(
-    settings: "ProxySettings", registry: "AsyncRegistry", *, is_under_run: bool
+    settings: ProxySettings, registry: AsyncRegistry, *, is_under_run: bool
 ) -> None:
     from registry.proxy.server import serve
 

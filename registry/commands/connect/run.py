@@ -258,7 +258,7 @@ async def _serve(
     host: str,
     port: int,
     drain_s: float | None,
-    **details: "Unpack[Details]",
+    **details: Unpack[Details],
 ) -> int:
     """Start the program, and keep it registered until it ends."""
     # Imported here, as it brings aiohttp, which other commands do not need.
@@ -382,7 +382,7 @@ async def _opens_port(
     return False
 
 
-async def _is_open(resolver: "SystemResolver", host: str, port: int) -> bool:
+async def _is_open(resolver: SystemResolver, host: str, port: int) -> bool:
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await resolver.open_connection(host, port)

@@ -148,7 +148,7 @@ class Moment:
     state: ClusterState
     # The metrics of the replicas that answered, by node id.
     metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
-    before: "Moment | None" = None
+    before: Moment | None = None
     as_json: bool = False
     services: Headline = NO_HEADLINE
 

@@ -92,7 +92,7 @@ class Left:
     # For services in ``lost``: the failover to which their policy sends the calls.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
-    def with_callers(self, urls: list[str]) -> "Left":
+    def with_callers(self, urls: list[str]) -> Left:
         """Add the callers of the first few services; stop when a request fails."""
         callers, sent_to = {}, {}
         for name in [*(target.service for target in self.lost), *self.kept][:MAX_NAMED]:

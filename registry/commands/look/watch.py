@@ -115,14 +115,14 @@ def watch(name: str, command: str, url: str, output: str) -> None:
         raise kind(str(error)) from None
 
 
-def _run(command: str, name: str, change: "Change") -> None:
+def _run(command: str, name: str, change: Change) -> None:
     """Run the command. If it fails, say so and go on."""
     done = subprocess.run(command, shell=True, input=_document(name, change))
     if done.returncode:
         say(f"registry: the command exited with {done.returncode}", err=True)
 
 
-def _document(name: str, change: "Change") -> bytes:
+def _document(name: str, change: Change) -> bytes:
     """Return the list as one line of JSON, in the shape of ``GET /services/NAME``."""
     fields = {"service_name": name, "instances": msgspec.to_builtins(change.instances)}
     return json_text(fields, indent=None).encode() + b"\n"
@@ -132,7 +132,7 @@ def _document(name: str, change: "Change") -> bytes:
 class ServiceView:
     """The instances of a service at one moment."""
 
-    instances: "tuple[Instance, ...]"
+    instances: tuple[Instance, ...]
     age_s: float
     # The lines that describe its problems, or why it lists nothing.
     problems: Sequence[str] = ()
@@ -156,7 +156,7 @@ class ServiceView:
         return [" ".join(map(plain, _row(instance))) for instance in self.instances]
 
 
-def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]:
+def _frames(view: BlockingView, urls: list[str], name: str) -> Iterator[Frame]:
     """Return the list again and again: its age grows even if it does not change."""
     state: ServiceHealth | None = None
     lines: list[str] = []
@@ -178,7 +178,7 @@ def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]
         time.sleep(REFRESH_S)
 
 
-def _row(instance: "Instance") -> tuple[object, ...]:
+def _row(instance: Instance) -> tuple[object, ...]:
     return (
         instance.service_id,
         instance.address,

@@ -152,7 +152,7 @@ def remove_old_authority() -> None:
 
 
 @contextmanager
-def _current_folder() -> Iterator["Folder"]:
+def _current_folder() -> Iterator[Folder]:
     # Imported here, as `registry --help` loads every command.
     from registry.support.certificates.folder import Folder
 
@@ -165,7 +165,7 @@ def _current_folder() -> Iterator["Folder"]:
         raise CommandFailed(f"{place}: {error.strerror}") from None
 
 
-def _report(folder: "Folder", ids: Iterable[str], written: list[str]) -> None:
+def _report(folder: Folder, ids: Iterable[str], written: list[str]) -> None:
     for node_id in ids:
         verb = "wrote" if f"{node_id}.pem" in written else "kept"
         say(f"{verb} {node_id}.pem, {node_id}.key: {folder.describe(node_id)}")

@@ -94,12 +94,12 @@ def _note(text: str) -> None:
     say(f"note: {text}", err=True)
 
 
-def _warn_if_incomplete(summary: "Summary", what: str = "this snapshot") -> None:
+def _warn_if_incomplete(summary: Summary, what: str = "this snapshot") -> None:
     if summary.left_out:
         say(f"warning: {what} lacks all {_left_out(summary)}: {WHY_LEFT_OUT}", err=True)
 
 
-def _left_out(summary: "Summary") -> str:
+def _left_out(summary: Summary) -> str:
     return " and ".join(f"{count} {part}" for part, count in summary.left_out.items())
 
 
@@ -247,7 +247,7 @@ def _brief(found: object) -> object:
     return found if found is None or isinstance(found, str | int) else "set"
 
 
-def _choose_newest(directory: Path, command: str) -> "Newest":
+def _choose_newest(directory: Path, command: str) -> Newest:
     """Choose a file. If only the operator can, raise CommandFailed with the candidates.
 
     ``command`` is shown for each candidate, with its path in place of the braces.
@@ -277,7 +277,7 @@ def _choose_newest(directory: Path, command: str) -> "Newest":
     return chosen
 
 
-def _with_former(error: Exception, chosen: "Newest | None") -> CommandFailed:
+def _with_former(error: Exception, chosen: Newest | None) -> CommandFailed:
     """Say which file comes next if the newest is damaged."""
     from registry.replication.snapshot_files import FileNewer
 
@@ -288,15 +288,13 @@ def _with_former(error: Exception, chosen: "Newest | None") -> CommandFailed:
     return failed.with_hint(f"the one before it: {former.path}, {_about(former)}")
 
 
-def _about(saved: "Saved") -> str:
+def _about(saved: Saved) -> str:
     """Say when a file was saved, and from where."""
     at = _time(saved.at_ms) or "an unknown time"
     return f"saved at {at} from cluster {saved.cluster_id}, index {saved.meta.index}"
 
 
-def _print_summary(
-    what: str, summary: "Summary", *, output: str, **more: object
-) -> None:
+def _print_summary(what: str, summary: Summary, *, output: str, **more: object) -> None:
     """Say what a snapshot holds; ``more`` is for programs only."""
     _warn_if_incomplete(summary)
     if output == "json":
@@ -310,7 +308,7 @@ def _print_summary(
     )
 
 
-def _fields(summary: "Summary") -> dict[str, object]:
+def _fields(summary: Summary) -> dict[str, object]:
     return {
         "cluster_id": summary.cluster_id,
         "index": summary.index,
@@ -335,7 +333,7 @@ def _time(at_ms: int) -> str | None:
     return datetime.fromtimestamp(at_ms / 1000, UTC).isoformat(timespec="seconds")
 
 
-def _counts(summary: "Summary") -> str:
+def _counts(summary: Summary) -> str:
     """Say how large a catalog is."""
     if summary.unverified:
         return "the catalog of a newer version"
@@ -452,13 +450,13 @@ def save(
         _print_pruned(pruned, summary)
 
 
-def _take_name(directory: Path, now: datetime, temporary: Path, _: "Summary") -> Path:
+def _take_name(directory: Path, now: datetime, temporary: Path, _: Summary) -> Path:
     from registry.replication import backups
 
     return backups.take_name(directory, now, temporary)
 
 
-def _replace(path: Path, _: Path, summary: "Summary") -> Path:
+def _replace(path: Path, _: Path, summary: Summary) -> Path:
     from registry.replication import backups
 
     if aside := backups.set_aside(path, summary):
@@ -508,8 +506,8 @@ def _ended_by_signals() -> Iterator[None]:
 
 
 def _download(
-    urls: list[str], path: Path, settle: "Settle", *, stale: bool
-) -> "tuple[Path, Summary]":
+    urls: list[str], path: Path, settle: Settle, *, stale: bool
+) -> tuple[Path, Summary]:
     from registry.replication import snapshot_files
 
     received: list[tuple[Path, snapshot_files.Summary]] = []
@@ -556,7 +554,7 @@ def _confirm(urls: list[str]) -> None:
         )
 
 
-def _save_details(file: Path, pruned: "Pruned | None") -> dict[str, object]:
+def _save_details(file: Path, pruned: Pruned | None) -> dict[str, object]:
     """Return what `save` tells programs besides the content of the file."""
     details: dict[str, object] = {"file": str(file)}
     if pruned is not None:
@@ -570,7 +568,7 @@ def _save_details(file: Path, pruned: "Pruned | None") -> dict[str, object]:
     return details
 
 
-def _print_pruned(pruned: "Pruned", summary: "Summary") -> None:
+def _print_pruned(pruned: Pruned, summary: Summary) -> None:
     """Say what was removed and what is left, and what nobody has looked at."""
     kept = f"kept {pruned.own} of this cluster"
     if pruned.other_clusters == 1 and not pruned.lost:
@@ -694,7 +692,7 @@ def recover(directory: Path, *, yes: bool) -> None:
     _print_next_steps(summary, directory)
 
 
-def _warn(replica: "StoppedReplica", directory: Path) -> None:
+def _warn(replica: StoppedReplica, directory: Path) -> None:
     """Say what may be lost."""
     summary = replica.summary
     others = [name for name in replica.members if name != replica.node_id]
@@ -717,7 +715,7 @@ def _warn(replica: "StoppedReplica", directory: Path) -> None:
     )
 
 
-def _print_next_steps(summary: "Summary", directory: Path) -> None:
+def _print_next_steps(summary: Summary, directory: Path) -> None:
     """Say what a directory holds now, and how to go on."""
     click.echo(
         f"{directory} begins cluster {summary.cluster_id} at index {summary.index}:"

@@ -91,7 +91,7 @@ def _terminal_width(stream: TextIO | None) -> int:
     """Return 0 if the stream is no terminal, or does not tell its size."""
     try:
         return os.get_terminal_size(stream.fileno()).columns if stream else 0
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

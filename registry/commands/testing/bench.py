@@ -206,8 +206,8 @@ class _Progress:
         if self._shown_s is None:
             self._shown_s = 0.0
             note("", LEGEND)
-            click.echo(" ".join(map(str.rjust, row, widths)), err=True)
-        line = " ".join(map(str.rjust, row.values(), widths))
+            click.echo(" ".join(map(str.rjust, row, widths, strict=False)), err=True)
+        line = " ".join(map(str.rjust, row.values(), widths, strict=False))
         is_due = period.at_seconds >= self._shown_s + PROGRESS_EACH_S
         if is_step or (is_due and not is_terminal):
             self._shown_s = period.at_seconds

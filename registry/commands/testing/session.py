@@ -5,12 +5,10 @@ import re
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 import click
 
 from registry.client.authorities import ca_file
-from registry.commands.arguments.options import F
 from registry.commands.asking.answer import GIVE_A_TOKEN
 from registry.commands.asking.replicas import ask, authorization_for
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
@@ -23,8 +21,6 @@ from registry.support.names.prefix_patterns import matches_tree
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Access, Cluster
 
-T = TypeVar("T")
-
 # The exit code of a test that says nothing about the cluster.
 INCONCLUSIVE = Unavailable.exit_code
 NOT_CLEAN = "Some test instances could not be removed. They expire without an alert."
@@ -35,7 +31,7 @@ _PREFIX = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}").fullmatch
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def shared_options(command: F) -> F:
+def shared_options[F: Callable[..., object]](command: F) -> F:
     """Add ``--prefix`` and ``--yes``."""
     prefix = click.option(
         "--prefix",
@@ -105,7 +101,7 @@ def confirm(status: Cluster, *lines: str, yes: bool) -> None:
             raise WrongSetting("nothing was started") from None
 
 
-def run(urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]]) -> T:
+def run[T](urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]]) -> T:
     """Run a test. The first Ctrl-C sets its event, and a second ends the process."""
     import uvloop
 

@@ -34,7 +34,7 @@ class SharedBarriers:
         self._has_ended = False
         self._has_gathered = asyncio.Event()
 
-    def barrier(self, deadline_s: float) -> "asyncio.Future[None]":
+    def barrier(self, deadline_s: float) -> asyncio.Future[None]:
         """Wait until every write that was acknowledged before is applied here.
 
         The future fails like ``Consensus.barrier``, at the first reader's deadline.

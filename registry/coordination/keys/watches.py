@@ -39,7 +39,7 @@ class KeyWatches(KeysListener):
         self._leader_check: asyncio.TimerHandle | None = None
         keys.listen(self)
 
-    def change(self, subject: Subject) -> "asyncio.Future[None]":
+    def change(self, subject: Subject) -> asyncio.Future[None]:
         """Return a future that is done when a subject may have changed.
 
         Its only user cancels it when no read waits any more.
@@ -107,7 +107,7 @@ class KeyWatches(KeysListener):
             if not change.done():
                 change.set_result(None)
 
-    def _forget(self, subject: Subject, change: "asyncio.Future[None]") -> None:
+    def _forget(self, subject: Subject, change: asyncio.Future[None]) -> None:
         if self._changes.get(subject) is change:
             del self._changes[subject]
             if subject[0] is Kind.TREE:

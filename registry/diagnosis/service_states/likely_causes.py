@@ -72,9 +72,9 @@ class _Step(NamedTuple):
 
     service: str
     calls: BadCalls
-    before: "_Step | None" = None
+    before: _Step | None = None
 
-    def way(self) -> list["_Step"]:
+    def way(self) -> list[_Step]:
         """Return the steps after the victim, up to this one."""
         return [*self.before.way(), self] if self.before else []
 

@@ -13,7 +13,6 @@ import asyncio
 from collections.abc import Awaitable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -36,8 +35,6 @@ from registry.state.catalog.indexes import host_value
 from registry.state.catalog.instances.machines import names_of, record_id
 from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches
-
-T = TypeVar("T")
 
 
 class MachineWriter:
@@ -192,7 +189,7 @@ class MachineWriter:
         return list(found.values())
 
 
-async def _together(writes: Iterable[Awaitable[T]]) -> list[T]:
+async def _together[T](writes: Iterable[Awaitable[T]]) -> list[T]:
     """Wait for all writes, which share their entries of the log, before raising."""
     results: list[T] = []
     for result in await asyncio.gather(*writes, return_exceptions=True):

@@ -506,7 +506,7 @@ class Registrar:
         """
         try:
             self._checks.judge(lenient.kind, host)
-        except (AddressDenied, InvalidField):
+        except AddressDenied, InvalidField:
             return None
         rules = self.rules()
         if rules.lenient_checks:
@@ -816,7 +816,7 @@ class Registrar:
 
 
 async def _index_of(
-    group: "asyncio.Future[Reported]",
+    group: asyncio.Future[Reported],
     place: int,
     service_id: ServiceId,
     accepted: tuple[Code, ...] = (),

@@ -8,15 +8,12 @@ once per lease time.
 
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
-from typing import Generic, TypeVar
-
-T = TypeVar("T", bound=Hashable)
 
 # Outdated entries of the heap are removed once they outnumber the others by this.
 SPARE_ENTRIES = 1_000
 
 
-class Deadlines(Generic[T]):
+class Deadlines[T: Hashable]:
     """Invariant: an item of ``_times`` is in the heap at that time.
 
     Other entries of the heap are outdated and skipped. There are never many more of

@@ -18,7 +18,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from math import inf
-from typing import TypeVar
 
 from registry.errors import InternalRefusal, OutcomeUnknown, Overloaded, RegistryError
 from registry.health.leases.batch_delay import (
@@ -37,8 +36,6 @@ from registry.state.catalog.machine import Listener
 from registry.state.catalog.outcomes import Code
 from registry.state.catalog.records import Lease, instance_key
 from registry.state.catalog.rules import SchemaOf
-
-T = TypeVar("T")
 
 # A Renew needs at least this many ids to be proposed before its wait is over.
 ENOUGH_IDS = 8
@@ -148,7 +145,7 @@ class HeartbeatBatcher(Listener):
         deadline_s: float,
         wait_s: float = SHORT_WAIT_S,
         sender: Sender | None = None,
-    ) -> "asyncio.Future[Renewed]":
+    ) -> asyncio.Future[Renewed]:
         """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
 
         All heartbeats that are sent together get the same future, which cannot be
@@ -188,7 +185,7 @@ class HeartbeatBatcher(Listener):
 
     def report(
         self, command: ReportCheck, *, deadline_s: float, wait_s: float, sender: Sender
-    ) -> "tuple[asyncio.Future[Reported], int]":
+    ) -> tuple[asyncio.Future[Reported], int]:
         """Hold a report that changes nothing. Also return its place in the result."""
         gathering, encoded = self._gathering, encode(command)
         if gathering.reported is None:
@@ -202,7 +199,7 @@ class HeartbeatBatcher(Listener):
             self.flush()
         return gathering.reported, len(reports) - 1
 
-    def renew_checked(self, service_id: ServiceId) -> "asyncio.Future[Renewed]":
+    def renew_checked(self, service_id: ServiceId) -> asyncio.Future[Renewed]:
         """Renew a lease after a passing check. No client waits for that."""
         gathering = self._gathering
         if gathering.checked is None:
@@ -285,7 +282,7 @@ class HeartbeatBatcher(Listener):
                 self._begin(gathering, gathering.checked, self._propose_checked)
         return self._unproposed > 0
 
-    def _begin(
+    def _begin[T](
         self,
         gathering: _Gathering,
         answer: Shared[T],
@@ -296,7 +293,7 @@ class HeartbeatBatcher(Listener):
         work = self._answer(answer, partial(propose, gathering), is_held=is_held)
         answer.begin(work, self._tasks)
 
-    async def _answer(
+    async def _answer[T](
         self, answer: Shared[T], propose: Callable[[], Awaitable[T]], *, is_held: bool
     ) -> None:
         self._unproposed -= is_held

@@ -41,7 +41,7 @@ class Connection(asyncio.Protocol):
     failure = ""
     # An idle connection closes if anything arrives.
     is_idle = False
-    on_close: "Callable[[Connection], None] | None" = None
+    on_close: Callable[[Connection], None] | None = None
     _received = b""
     _waiter: asyncio.Future[None] | None = None
     _tls: ssl.SSLObject | None = None

@@ -76,7 +76,7 @@ class Answer:
             data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", b"\n" + data)[1:]
         try:
             self._parser.feed_data(data)
-        except (HttpParserError, HttpParserUpgrade):
+        except HttpParserError, HttpParserUpgrade:
             self.is_broken |= self.status != 101  # The parser stops at any 101.
         if self.status is None:
             # The parser reports a header only when it has ended.

@@ -18,7 +18,6 @@ import socket
 import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 import aiodns
 import msgspec
@@ -57,7 +56,6 @@ LOOKUP_LIMIT_S = 4.5
 RENEW_EVERY_S = 2.0
 _TRY_S = 1.0
 _TRIES = 2
-_T = TypeVar("_T")
 
 _NOT_FOUND = frozenset(
     {
@@ -197,7 +195,7 @@ class Resolver:
             # If c-ares cannot open resolv.conf, it silently asks 127.0.0.1 instead.
             os.close(os.open(os.devnull, os.O_RDONLY))
             former, self._dns = self._dns, self._new_channel()
-        except (OSError, pycares.AresError):
+        except OSError, pycares.AresError:
             return  # No descriptor is left, for example: the TTL counts then.
         self._former_channels.append(former)
         most = 1 if are_former_idle else math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S)
@@ -298,7 +296,9 @@ def _name(host: str) -> str:
     return f"{name}." if keeps_dot else name
 
 
-def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) -> None:
+def _put[U, T](
+    places: OrderedDict[str, U], name: str, value: U, *, max_names: int
+) -> None:
     places[name] = value
     places.move_to_end(name)
     while len(places) > max_names:

@@ -4,7 +4,6 @@ Both run the same code, so these messages may change in any release.
 """
 
 import asyncio
-from typing import TypeVar
 
 import msgspec
 
@@ -13,8 +12,6 @@ from registry.health.standing_orders import Pass, Returned, StandingOrder
 from registry.ports import ProbeResult, ProbeTarget
 
 _LENGTH_BYTES = 4
-
-T = TypeVar("T")
 
 
 class Instructions(msgspec.Struct, gc=False):
@@ -75,7 +72,7 @@ def framed(message: msgspec.Struct) -> bytes:
     return len(body).to_bytes(_LENGTH_BYTES) + body
 
 
-async def receive(reader: asyncio.StreamReader, kind: type[T]) -> T:
+async def receive[T](reader: asyncio.StreamReader, kind: type[T]) -> T:
     """Read a message. Raises EOFError or OSError when the other side has gone."""
     length = int.from_bytes(await reader.readexactly(_LENGTH_BYTES))
     return msgspec.msgpack.decode(await reader.readexactly(length), type=kind)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from math import ceil
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import orjson
 import structlog
@@ -42,7 +42,6 @@ NICER = 5
 MAX_TRACEBACK_CHARS = 2_000
 
 Answer = asyncio.Future[ProbeResult]
-T = TypeVar("T")
 
 log = structlog.get_logger()
 
@@ -216,7 +215,7 @@ class WorkerProcess:
             await in_slices(progress.passes, standing.take_passes, PASSES_PER_RESULT)
             await in_slices(progress.returned, standing.take_back)
 
-    async def _in_slices(
+    async def _in_slices[T](
         self,
         sent_s: float,
         items: list[T],
@@ -253,7 +252,7 @@ class WorkerProcess:
                 if text := fields.get("exception"):
                     fields["exception"] = text[-MAX_TRACEBACK_CHARS:]
                 write(fields.pop("message"), worker=self.pid, **fields)
-            except (OSError, ValueError, LookupError, TypeError):
+            except OSError, ValueError, LookupError, TypeError:
                 # No line of its log. If Python gives up, its last line says why.
                 self._reason = line.decode(errors="replace").strip() or self._reason
 

@@ -57,7 +57,7 @@ class Worker:
                 group.create_task(self._report(writer))
                 group.create_task(self._repeater.scheduler.run())
                 await self._take_orders(reader)
-        except* (EOFError, OSError):
+        except* EOFError, OSError:
             pass
 
     async def _take_orders(self, reader: asyncio.StreamReader) -> None:

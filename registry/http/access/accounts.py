@@ -8,7 +8,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -28,8 +28,6 @@ _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # A namespace contains none of . _ : ~, so these characters show where it ends.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
-
-T = TypeVar("T")
 
 
 class KeySource(NamedTuple):
@@ -93,7 +91,7 @@ class Account(NamedTuple):
     name: str
 
     @classmethod
-    def of(cls, subject: str) -> "Account":
+    def of(cls, subject: str) -> Account:
         found = _ACCOUNT.fullmatch(subject)
         return cls(found[1], found[2]) if found else cls("", subject)
 
@@ -117,7 +115,7 @@ class AccountEntry:
     grant: Grant
 
 
-class AccountIndex(Generic[T]):
+class AccountIndex[T]:
     """Finds the entries that match an account, however many others there are."""
 
     def __init__(self) -> None:

@@ -72,7 +72,7 @@ class Admission:
             if grant is STRANGER:
                 try:
                     known = self._gate.admit(caller, authorization)
-                except (Unauthenticated, KeysMissing):
+                except Unauthenticated, KeysMissing:
                     known = None
                 if not self._may_be_new(caller, authorization):
                     return grant

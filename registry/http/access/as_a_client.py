@@ -27,7 +27,7 @@ class Flaws:
     name: str
     authority: str
 
-    def worse_than(self, former: "Flaws") -> str:
+    def worse_than(self, former: Flaws) -> str:
         """Return what is wrong here but was right with the former certificate.
 
         An authority or a name may be missing on purpose: clients may come by the name

@@ -154,7 +154,7 @@ class Gate:
         if _may_be_of_account(token, tokens):
             try:
                 return self.logins.admit(token, digest, tokens, self.wall_s())
-            except (UnknownToken, KeysMissing):
+            except UnknownToken, KeysMissing:
                 if found is None:
                     raise
         return found
@@ -258,7 +258,7 @@ class Gate:
         token = token_of(authorization or "")
         try:
             grant = self.admit(caller, authorization)
-        except (Unauthenticated, KeysMissing):
+        except Unauthenticated, KeysMissing:
             if token.startswith(CLUSTER_PREFIX) or self._has_lost_keys(caller, token):
                 raise
         else:

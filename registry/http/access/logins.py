@@ -186,7 +186,7 @@ class Logins:
             if now_s < login.claims.exp:  # So ``admit`` has tried to verify it.
                 return False
             self._accepting(token, login, tokens)
-        except (UnknownToken, KeysMissing):
+        except UnknownToken, KeysMissing:
             return False
         self._logins.put(digest, login, 1)
         return True
@@ -218,7 +218,7 @@ class Logins:
         """
         try:
             claims = jwt.decode(token, options={"verify_signature": False})
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             claims = {}
         if not isinstance(subject := claims.get("sub"), str):
             return [], Account.of("")
@@ -313,7 +313,7 @@ def _parse(token: str) -> _Login:
             f"the token has a missing or wrong claim: {error}. A pod needs a projected"
             " token, not that of a Secret"
         ) from None
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         raise UnknownToken("the token is a damaged JWT: was it cut off?") from None
     if header.alg not in ALGORITHMS:
         raise UnknownToken(
@@ -339,7 +339,7 @@ def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
             # ``Logins.admit`` judges the expiry, at each request.
             options={"require": ["exp"], "verify_exp": False},
         )
-    except (jwt.InvalidAudienceError, jwt.MissingRequiredClaimError):
+    except jwt.InvalidAudienceError, jwt.MissingRequiredClaimError:
         return (
             f"the token is for the audience {_shown(login.claims.aud)} (claim aud), not"
             f" for {audience!r}; a pod needs a projected token with that audience"

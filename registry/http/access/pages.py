@@ -48,7 +48,7 @@ class _Address(NamedTuple):
     port: int | None
 
 
-def is_by_page(request: "Request") -> bool:
+def is_by_page(request: Request) -> bool:
     """Return True if a web page sends this write from a browser."""
     if request.method in READS:
         return False
@@ -110,7 +110,7 @@ def is_ip(host: str) -> bool:
     return True
 
 
-def page_of(request: "Request") -> str:
+def page_of(request: Request) -> str:
     """Return the origin of the page that sends a write; empty: no page does."""
     if not is_by_page(request):
         return ""

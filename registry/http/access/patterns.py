@@ -19,13 +19,13 @@ class _Node:
     """What may follow a star; at the root, what may stand before the first one."""
 
     # The next nodes, by the piece up to the next star.
-    children: dict[str, "_Node"] = field(default_factory=dict)
+    children: dict[str, _Node] = field(default_factory=dict)
     # By the piece up to the end: the numbers of these patterns.
     ends: dict[str, list[int]] = field(default_factory=dict)
     # The lengths of the keys of ``children`` and ``ends``.
     lengths: set[int] = field(default_factory=set)
 
-    def children_in(self, text: str, start: int) -> Iterable[tuple["_Node", int]]:
+    def children_in(self, text: str, start: int) -> Iterable[tuple[_Node, int]]:
         """Return the children whose pieces occur from ``start`` on, and where they end.
 
         The first occurrence is enough, as it leaves the most text for the next pieces.

@@ -37,7 +37,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -98,7 +97,6 @@ _EXAMPLES = {
 
 # Takes the names of the issuers that accept the account.
 GrantsOfAccount = Callable[[Iterable[str], Account], list[Grant]]
-_Table = TypeVar("_Table", TokenEntry, Issuer)
 _FIELDS = {
     TokenEntry: Names(TokenEntry.__struct_fields__),
     Issuer: Names(Issuer.__struct_fields__),
@@ -161,7 +159,9 @@ class _Document:
             raise ValueError(f"{prefix}{error}") from None
         self.mistakes: list[tuple[str, int, str]] = []
 
-    def each(self, kind: str, struct: type[_Table]) -> Iterator[tuple[int, _Table]]:
+    def each[Table: (TokenEntry, Issuer)](
+        self, kind: str, struct: type[Table]
+    ) -> Iterator[tuple[int, Table]]:
         """Yield the tables that have the right fields, with their numbers."""
         for number, fields in enumerate(self.tables[kind], 1):
             try:
@@ -309,7 +309,9 @@ def _tables(text: str) -> dict[str, list[dict[str, object]]]:
     return tables
 
 
-def convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
+def convert[Table: (TokenEntry, Issuer)](
+    written: Mapping[str, object], struct: type[Table]
+) -> Table:
     """Return the table that was meant. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():

@@ -94,7 +94,7 @@ class CancelWhenLost:
     That ends the handler that waits for the future, too.
     """
 
-    def __init__(self, waiter: "asyncio.Future[Any]") -> None:
+    def __init__(self, waiter: asyncio.Future[Any]) -> None:
         self._waiter = waiter
 
     def resumed(self) -> None:

@@ -60,7 +60,7 @@ class HandshakeQueues:
         is_urgent = client in self.probers or _OPERATOR in hello
         return self.urgent if is_urgent else self.others
 
-    def begin(self, client: Client) -> "Handshake":
+    def begin(self, client: Client) -> Handshake:
         """Count a handshake as unfinished."""
         handshake = Handshake(self, client)
         self.unfinished.put(handshake, self._clock.now_s())

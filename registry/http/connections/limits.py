@@ -172,7 +172,7 @@ class PendingConnection(asyncio.Protocol):
     """
 
     def __init__(
-        self, ready: Callable[["PendingConnection"], Connection | RefusedConnection]
+        self, ready: Callable[[PendingConnection], Connection | RefusedConnection]
     ) -> None:
         """``ready`` makes the protocol for the time after the handshake."""
         self._ready = ready

@@ -106,7 +106,7 @@ def kernel_unsent_bytes(transport: asyncio.Transport) -> int:
     held = bytes(4)
     try:
         held = fcntl.ioctl(transport.get_extra_info("socket"), termios.TIOCOUTQ, held)
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         # Not Linux: only our own buffer can be checked.
         return 0
     return int.from_bytes(held, sys.byteorder)
@@ -119,7 +119,7 @@ def has_unread(transport: asyncio.Transport) -> bool:
         unread = fcntl.ioctl(
             transport.get_extra_info("socket"), termios.FIONREAD, unread
         )
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return False  # The connection has ended.
     return any(unread)
 
@@ -158,6 +158,6 @@ def unaccepted(listener: socket.socket) -> int:
 def _tcp_info(own: socket.socket) -> bytes:
     try:
         info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return b""  # Not Linux, or the socket in the data directory.
     return bytes(info)

@@ -124,7 +124,7 @@ class QueuedHandshake(asyncio.Protocol):
             self._received, self._has_hung_up = b"", True
             sockets.hang_up(transport, asyncio.get_running_loop())
 
-    def _leave_queue(self, waiter: "asyncio.Future[None]") -> None:
+    def _leave_queue(self, waiter: asyncio.Future[None]) -> None:
         self._waiter = None
         if waiter.cancelled():
             return

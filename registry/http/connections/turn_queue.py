@@ -86,7 +86,7 @@ class TurnQueue:
             self._schedule()
         return True
 
-    def wait(self) -> "asyncio.Future[None]":
+    def wait(self) -> asyncio.Future[None]:
         """Return a future that is done when a piece of work may start.
 
         It fails with Overloaded after ``max_wait_s``. Cancel it to leave the queue.
@@ -117,7 +117,7 @@ class TurnQueue:
         self._waiting.setdefault(start, self._clock.now_s())
         self._schedule()
 
-    def _remove(self, waiter: "asyncio.Future[None]") -> None:
+    def _remove(self, waiter: asyncio.Future[None]) -> None:
         self._waiting.pop(waiter, None)
 
     def _schedule(self) -> None:

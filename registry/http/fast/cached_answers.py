@@ -68,7 +68,7 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     source: Source | None
     source_bytes: int
     # The reads that have noted a caller at this version.
-    noted: set["_Read"]
+    noted: set[_Read]
     # None: there are no parts.
     version: Hashable = None
     headers: Headers = ()

@@ -162,7 +162,7 @@ class FastPath:
         self._jobs.add(job)
 
     async def _serve_after(
-        self, barrier: "asyncio.Future[None]", sent: Sent, connection: Answered
+        self, barrier: asyncio.Future[None], sent: Sent, connection: Answered
     ) -> None:
         """Send cached bytes after a barrier, or else let the handler answer."""
         began_s = perf_counter()
@@ -265,7 +265,7 @@ class FastPath:
                 unexpected(defect, sent.method, sent.target)
                 connection.close()
 
-    def _turn(self, route: Route, sent: Sent) -> "asyncio.Future[None] | None":
+    def _turn(self, route: Route, sent: Sent) -> asyncio.Future[None] | None:
         """Return what a request must wait for in the queue of its priority."""
         is_small = len(sent.body) <= SMALL_BYTES
         if is_small and route.priority is _BATCH:

@@ -238,7 +238,7 @@ class Borders:
         try:
             if self._parser is not None:
                 self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             self.stop()
 
     def stop(self) -> None:

@@ -77,7 +77,7 @@ def parsed(
     except InvalidJson as error:
         try:
             found = parse(_mended(body, names))
-        except (InvalidJson, ValueError, TypeError, RecursionError):
+        except InvalidJson, ValueError, TypeError, RecursionError:
             raise error from None
     warn("a text in the body has raw control characters, or is not valid UTF-8")
     return found

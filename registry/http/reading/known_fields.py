@@ -1,15 +1,12 @@
 """Which fields the names in a JSON object mean, and warnings about the others."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from registry.errors import InvalidField
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
 from registry.support.parsing.spelling import MAX_SEARCHED, Names
 from registry.wire.fields import Table, other_words
-
-Parsed = TypeVar("Parsed")
 
 # How much of an unknown name a warning shows.
 MAX_SHOWN_CHARS = 64
@@ -28,7 +25,7 @@ class KnownFields:
         # These words may also mean something else, so they only cause a warning.
         self._suggested = Names(self._known, other_words(table))
 
-    def read(
+    def read[Parsed](
         self,
         sent: Fields,
         parse: Callable[[Fields], Parsed],
@@ -74,7 +71,7 @@ class KnownFields:
         return fields, respelled
 
 
-def parse_leniently(
+def parse_leniently[Parsed](
     fields: Fields,
     respelled: dict[str, str],
     parse: Callable[[Fields], Parsed],

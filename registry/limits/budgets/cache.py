@@ -8,18 +8,14 @@ the replica's budget (``memory_budget``) evicts earlier when memory is short.
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Generic, TypeVar
 
 from registry.limits.budgets.memory_budget import CACHES, Evictable
 
 # The budget never refuses an entry up to this size, such as a usual list of instances.
 LARGE_BYTES = 2 * 1024**2
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class Cache(Evictable, Generic[K, V]):
+class Cache[K: Hashable, V](Evictable):
     """Bounded by the sum of its entries' sizes, which are usually bytes.
 
     When an entry grows beyond the bound, the oldest entries are evicted. ``put``,

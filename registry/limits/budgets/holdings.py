@@ -2,17 +2,14 @@
 
 from collections import OrderedDict
 from itertools import islice
-from typing import Generic, TypeVar
 
 from registry.limits.budgets.fair_share import is_refused
 
 # Searching all users is slow, so it waits until the heaviest has shrunk to this share.
 SEARCH_AT_SHARE = 15 / 16
 
-T = TypeVar("T")
 
-
-class Holdings(Generic[T]):
+class Holdings[T]:
     """Things such as connections, by user. The owner's limit bounds all its maps."""
 
     def __init__(self) -> None:

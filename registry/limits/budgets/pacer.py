@@ -24,7 +24,6 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable
 from itertools import islice
 from time import perf_counter
-from typing import TypeVar
 
 TURN_S = 0.002
 GRACE_S = 0.0005
@@ -32,8 +31,6 @@ GRACE_S = 0.0005
 SLICE = 100
 # The most jobs of one lane to wake in a turn. Waking a thousand would fill the turn.
 MAX_WOKEN = 32
-
-T = TypeVar("T")
 
 
 class Pacer:
@@ -47,7 +44,7 @@ class Pacer:
         # By name. The lane that was served longest ago comes first.
         self.lanes: OrderedDict[str, Lane] = OrderedDict()
 
-    def lane(self, name: str) -> "Lane":
+    def lane(self, name: str) -> Lane:
         """Return the lane for one kind of work. The name must be a constant."""
         if name not in self.lanes:
             self.lanes[name] = Lane(self, name)
@@ -102,7 +99,7 @@ class Lane:
         finally:
             del self.waiting[woken]
 
-    async def paced(self, items: Iterable[T]) -> AsyncIterator[T]:
+    async def paced[T](self, items: Iterable[T]) -> AsyncIterator[T]:
         """Yield the items, and pause between two of them when the budget is used up.
 
         The pause comes after an item was taken from ``items``.
@@ -115,7 +112,9 @@ class Lane:
                 await self.pause()
             yield item
 
-    def slices(self, items: Iterable[T], size: int = SLICE) -> AsyncIterator[list[T]]:
+    def slices[T](
+        self, items: Iterable[T], size: int = SLICE
+    ) -> AsyncIterator[list[T]]:
         """Like ``paced``, in lists: for items that take only microseconds."""
         left = iter(items)
         return self.paced(iter(lambda: list(islice(left, size)), []))

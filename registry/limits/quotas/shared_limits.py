@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from operator import attrgetter
 from random import Random
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from registry.limits.quotas import memory_model as model
 from registry.model import InstanceDescription, ServiceName
@@ -21,8 +21,6 @@ from registry.wire.limits import FillerKind
 SAMPLE_SIZE = 2_000
 # Weighing a large policy takes long.
 POLICIES_SAMPLE_SIZE = 100
-
-T = TypeVar("T")
 
 
 class Limit(StrEnum):
@@ -247,7 +245,7 @@ def _first_generation(one: StoredService) -> int:
     return next((i.registration.generation for i in one.shown.values()), 0)
 
 
-def _sample(
+def _sample[T](
     items: Collection[T], entry_of: Callable[[T], Entry], total: int, count: int
 ) -> Sample:
     """Draw one item from each of ``count`` equal stretches.

@@ -48,7 +48,7 @@ class Period(Struct):
     generator_cpu_pct: float
 
     @classmethod
-    def of(cls, tally: Tally, instances: int, at_s: float, seconds: float) -> "Period":
+    def of(cls, tally: Tally, instances: int, at_s: float, seconds: float) -> Period:
         """Summarize a tally."""
         series = {
             one: Figures(

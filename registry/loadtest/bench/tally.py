@@ -46,7 +46,7 @@ class Tally(Struct):
         """Count one failed request."""
         self.failures[cause] = self.failures.get(cause, 0) + 1
 
-    def add(self, other: "Tally") -> None:
+    def add(self, other: Tally) -> None:
         """Include another tally."""
         for series, more in other.buckets.items():
             self.buckets[series] = Counter(self.buckets.get(series)) + Counter(more)

@@ -44,7 +44,7 @@ class Worker:
         self._orders, self._results = process.stdin, process.stdout
 
     @classmethod
-    async def start(cls, command: Sequence[str], share: Share) -> "Worker":
+    async def start(cls, command: Sequence[str], share: Share) -> Worker:
         """Run ``MODULE``. It gets no Ctrl-C, as it must clean up."""
         process = await asyncio.create_subprocess_exec(
             *command,
@@ -62,7 +62,7 @@ class Worker:
             self._orders.write(msgspec.json.encode(order) + b"\n")
             line = await asyncio.wait_for(self._results.readline(), SILENCE_S)
             return msgspec.json.decode(line, type=Tally)
-        except (OSError, RuntimeError, msgspec.DecodeError):
+        except OSError, RuntimeError, msgspec.DecodeError:
             self._kill()
             raise Failed(STALLED) from None
 

@@ -94,7 +94,7 @@ class MissingFeatures:
             return None
         try:
             grant_of(request, context.gate, conventions.authorization(request))
-        except (Unauthenticated, KeysMissing):
+        except Unauthenticated, KeysMissing:
             until_s = context.clock.now_s() + min(blocking.wait_s, STRANGERS_WAIT_S)
             await context.watch.wait("/", sys.maxsize, deadline_s=until_s)
             return None

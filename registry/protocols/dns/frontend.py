@@ -43,7 +43,7 @@ class DnsFrontend(Frontend):
             await self._server.close()
 
 
-def _server_for(context: Context) -> "DnsServer":
+def _server_for(context: Context) -> DnsServer:
     # Only now: dnspython would add a tenth of a second to each start without DNS.
     from registry.protocols.dns.server import DnsServer
 

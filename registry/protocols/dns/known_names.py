@@ -1,7 +1,6 @@
 """Keeps what a name means until a service or node changes that it could mean."""
 
 from sys import getsizeof
-from typing import Generic, TypeVar
 
 from registry.limits.budgets.cache import Cache
 
@@ -10,10 +9,8 @@ MAX_NAMES_BYTES = 32 * 1024**2
 _ENTRY_BYTES = 450
 _SOURCE_BYTES = 280
 
-T = TypeVar("T")
 
-
-class KnownNames(Generic[T]):
+class KnownNames[T]:
     """The meanings of names as they stand in a packet.
 
     The *sources* of a meaning are the services and nodes that were looked for to find

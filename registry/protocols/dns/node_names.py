@@ -7,7 +7,7 @@ that their host is a node, so these are merely counted.
 from collections import Counter
 from collections.abc import Callable, Iterable
 from enum import IntEnum
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import orjson
@@ -31,8 +31,6 @@ _NODE_ADDRESS = "consul.node_address"
 _TAGGED_ADDRESSES = "consul.node_tagged_addresses"
 # The tagged addresses that Consul's DNS prefers, with their lengths in bytes.
 _PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
-
-_T = TypeVar("_T")
 
 
 class Rank(IntEnum):
@@ -160,7 +158,7 @@ class NodeNames:
                 self.follow(slot.instance_key)
 
 
-def _add(counts: Counter[_T], key: _T, change: int) -> None:
+def _add[V, T](counts: Counter[V], key: V, change: int) -> None:
     counts[key] += change
     if not counts[key]:
         del counts[key]

@@ -5,7 +5,6 @@ In a flood the kernel drops what the socket cannot hold, and Raft keeps its turn
 
 import asyncio
 import socket
-import sys
 from contextlib import suppress
 from time import perf_counter
 

@@ -69,7 +69,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         }
         return {field: url for field, url in urls.items() if url}
 
-    def without_vips(self, barred: Collection[str]) -> "Original":
+    def without_vips(self, barred: Collection[str]) -> Original:
         """Return a copy without these VIP addresses, which are given in lower case."""
         plain, secure = (
             ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)

@@ -32,7 +32,7 @@ class XdsFrontend(Frontend):
     def __init__(
         self,
         context: Context,
-        bounds: "Bounds | None" = None,
+        bounds: Bounds | None = None,
         connections_limit: int | None = None,
     ) -> None:
         self._context = context
@@ -106,7 +106,7 @@ def missing_libraries(config: Config) -> list[str]:
     return []
 
 
-def _import_grpc() -> "type[GrpcDiscovery]":
+def _import_grpc() -> type[GrpcDiscovery]:
     """Import gRPC only if it is used: it is optional, and takes long to import."""
     for name, value in _GRPC_ENVIRONMENT.items():
         os.environ.setdefault(name, value)

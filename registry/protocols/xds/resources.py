@@ -61,7 +61,7 @@ class Client(Enum):
     GRPC = "grpc"
 
     @classmethod
-    def of(cls, user_agent_name: str) -> "Client":
+    def of(cls, user_agent_name: str) -> Client:
         """Tell them apart by that field of the node, such as ``gRPC Go``."""
         return cls.GRPC if "grpc" in user_agent_name.lower() else cls.ENVOY
 
@@ -114,7 +114,7 @@ class Resource:
     clusters: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
 
     @classmethod
-    def of(cls, name: str, document: Document) -> "Resource":
+    def of(cls, name: str, document: Document) -> Resource:
         """Return the resource for a document with ``@type``."""
         pieces = (encoded(document),)
         return cls(name, version_of(pieces), pieces)

@@ -8,7 +8,7 @@ that it has noted (``remember``), and the reporter empties these sets each round
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from registry.state.catalog.views import Catalog
 
@@ -33,8 +33,6 @@ MAX_REMEMBERED = 100_000
 Lookup = tuple[str, str, str, str]
 # A look-up, and the address that it came from.
 Seen = tuple[Lookup, str]
-
-T = TypeVar("T")
 
 
 def said_name(text: str) -> str | None:
@@ -75,7 +73,7 @@ class Lookups:
         service, way, said, token = lookup
         self.note((service, FOUND + way, said, token), address)
 
-    def remember(self, noted: set[T], client: T) -> None:
+    def remember[T](self, noted: set[T], client: T) -> None:
         """Add a client to a cache's set, until the end of the round."""
         if self._room:
             self._room -= 1

@@ -7,7 +7,6 @@ delay a round by more than that.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import TypeVar
 
 from registry.limits.budgets.pacer import Lane
 
@@ -19,7 +18,6 @@ COMMAND_STEPS = 10
 MAX_SHARE = 0.02
 
 Sleep = Callable[[float], Awaitable[object]]
-T = TypeVar("T")
 
 
 class Spreader:
@@ -30,7 +28,7 @@ class Spreader:
         self._sleep = sleep
         self._left_s = allowance_s
 
-    async def steps(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
+    async def steps[T](self, items: Iterable[T]) -> AsyncIterator[list[T]]:
         """Yield the items in lists, and rest after each full one."""
         async for part in self._lane.slices(items, STEP):
             yield part

@@ -95,7 +95,7 @@ class Tally:
         self.ok = self.errors = self.connect_errors = self.slow = self.expired = 0
         self.trailing = self.trailing_connect = 0
 
-    def add(self, counts: "Counts | Tally", *, are_old: bool = False) -> None:
+    def add(self, counts: Counts | Tally, *, are_old: bool = False) -> None:
         """Add calls that ended after all others so far, except for old successes."""
         ok, errors = counts.ok, counts.errors
         self.ok += ok

@@ -13,7 +13,6 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from heapq import nlargest
 from operator import itemgetter
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -79,12 +78,11 @@ ROWS_AT_ONCE = 200
 
 _SUCCESS = (Tries(1),)
 
-K = TypeVar("K")
 # An item of a command, and the number of its calls.
 _Item = tuple[ServiceCounts | InstanceCounts, int]
 
 
-class _Pending(msgspec.Struct, Generic[K], gc=False):
+class _Pending[K](msgspec.Struct, gc=False):
     """The calls of one service that this replica has not written yet."""
 
     since_s: float
@@ -360,7 +358,7 @@ class CallCounter:
                     break
             await self._send()
 
-    async def _taken(
+    async def _taken[K](
         self,
         waiting: dict[ServiceName, _Pending[K]],
         take: Callable[[ServiceName], Iterator[_Item]],
@@ -381,7 +379,7 @@ class CallCounter:
             if self._batch.size_bytes >= COMMAND_BYTES:
                 yield
 
-    def _rank_s(self, name: str, pending: _Pending[K]) -> float:
+    def _rank_s[K](self, name: str, pending: _Pending[K]) -> float:
         if self._is_released(name):
             return pending.since_s - RELEASE_LEAD_S
         return pending.since_s - SEVERAL_LEAD_S * pending.has_several_versions
@@ -468,10 +466,10 @@ class CallCounter:
                 item.deferred_ms = deferred_ms
                 yield item, sum([counts.calls for _, counts in part])
 
-    def _is_too_old(self, pending: _Pending[K]) -> bool:
+    def _is_too_old[K](self, pending: _Pending[K]) -> bool:
         return self._clock.now_s() - pending.since_s > MAX_WAIT_S
 
-    def _times_ms(self, pending: _Pending[K]) -> tuple[int, int]:
+    def _times_ms[K](self, pending: _Pending[K]) -> tuple[int, int]:
         """Return the fields ``span_ms`` and ``late_ms``."""
         span_ms = max(1, int((self._clock.now_s() - pending.since_s) * 1000))
         return span_ms, max(0, span_ms - int(ROUND_S * 1000)) * pending.is_late

@@ -51,7 +51,7 @@ class _History(Struct, gc=False):
     hung: int = 0
     latencies: Latencies = {}
     # The fields of ``Usual`` for each period in turn, oldest first.
-    periods: "array[float]" = field(default_factory=lambda: array("f"))
+    periods: array[float] = field(default_factory=lambda: array("f"))
     usual: Usual | None = None
     # For each minute with a long wait: the time of its first, and its longest.
     waits: list[tuple[int, int]] = []

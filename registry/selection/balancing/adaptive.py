@@ -76,7 +76,7 @@ class _Record:
     # The times of the unreported picks.
     picked_s: list[float] = field(default_factory=list)
 
-    def is_worse_than(self, other: "_Record") -> bool:
+    def is_worse_than(self, other: _Record) -> bool:
         """True if this one fails more, or its mean is far above the other's peak."""
         # The other's extra refusals lower its latency, so they must not count as speed.
         discount = 1 - max(0.0, self.success_rate - other.success_rate)

@@ -7,7 +7,7 @@ than each term, and every replica ends the same records at the same entry.
 from collections import OrderedDict
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from registry.model import ServiceName
 from registry.state.catalog.rules import SchemaOf
@@ -38,10 +38,7 @@ class Timed(Protocol):
     def term(self) -> Retention: ...
 
 
-Record = TypeVar("Record", bound=Timed)
-
-
-class ExpiringMap(Generic[Record]):
+class ExpiringMap[Record: Timed]:
     """At most one record for each service, grouped by retention period (``term``).
 
     Each group holds at most ``max_of_term`` records. Beyond that, its oldest record is

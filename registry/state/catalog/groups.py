@@ -4,16 +4,11 @@ A set takes 216 bytes, and a tuple with one member 48. The records of the past h
 about 200,000 such groups when names keep changing.
 """
 
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
-
 # A group that grows beyond this becomes a set, so that a change takes constant time.
 MAX_IN_TUPLE = 8
 
 
-class Groups(dict[K, tuple[V, ...] | set[V]]):
+class Groups[K, V](dict[K, tuple[V, ...] | set[V]]):
     """Maps each key to a group of members. Groups are unordered and never empty."""
 
     __slots__ = ()

@@ -11,9 +11,9 @@ would cost more than it saves where nothing repeats. A shared value is equal to 
 bit, including types and the order of keys, so no replica can behave differently (I1).
 """
 
-from sys import intern
 from collections.abc import Callable
 from functools import lru_cache
+from sys import intern
 from typing import Any
 
 import msgspec

@@ -192,7 +192,7 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
             )
         )
 
-    def preferring(self, matches: Callable[[Instance], bool]) -> "ServiceView":
+    def preferring(self, matches: Callable[[Instance], bool]) -> ServiceView:
         """Return a view in which instances that match represent their addresses.
 
         If an address has several instances, the view shows the best one that matches,

@@ -2,14 +2,12 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sized
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from msgspec import Struct
 
 from registry.model import ServiceId
 from registry.state.catalog.commands import Key
-
-V = TypeVar("V")
 
 
 class Section(Struct, frozen=True):
@@ -84,6 +82,6 @@ def free(count: int, *maps: _Freeable) -> bool:
     return not any(maps)
 
 
-def getter(entries: Mapping[Any, V]) -> Callable[[str], V | None]:
+def getter[V](entries: Mapping[Any, V]) -> Callable[[str], V | None]:
     """Return ``entries.get``, typed so that it accepts any ``str`` as the key."""
     return entries.get

@@ -1,10 +1,11 @@
 """What the store holds. These types are a stored format: new fields go to the end."""
 
+from sys import intern
+
 import msgspec
 from msgspec.structs import replace
 
 from registry.model import ServiceId
-from sys import intern
 from registry.state.catalog.interning import shared_tags
 
 # For ``quotas.memory_model``. The usual terms are part of its size of a session.
@@ -81,7 +82,7 @@ class Terms(Record, frozen=True, gc=False):
         size_bytes = sum([_TEXT_BYTES + len(text.encode()) for text in texts])
         return max(0, size_bytes + _TIE_BYTES * len(self.ties) - _USUAL_TERMS_BYTES)
 
-    def shared(self) -> "Terms":
+    def shared(self) -> Terms:
         """Return equal terms that share the texts which most sessions repeat."""
         return replace(
             self,

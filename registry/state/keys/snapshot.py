@@ -9,7 +9,7 @@ A backup for a client without the right to keys has only a header, which says so
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import count
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 from msgspec.structs import replace
@@ -22,8 +22,6 @@ from registry.state.keys.store import Store
 # about a millisecond.
 CHUNK_BYTES = 256 * KIB
 ITEMS_PER_CHUNK = 250
-
-T = TypeVar("T")
 
 
 class _Chunk(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -159,7 +157,7 @@ def _encoded_bytes(item: object) -> int:
     return len(_encode(item))
 
 
-def _cut(
+def _cut[T](
     chunk_of: Callable[[int, list[T]], _Items],
     numbers: Iterator[int],
     items: Iterator[T],

@@ -52,7 +52,7 @@ def sign(
     latest = signer.not_valid_after_utc
     try:
         signing_key = serialization.load_pem_private_key(authority[KEY], None)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         signing_key = None
     if not isinstance(signing_key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise ValueError(f"its {KEY} is not an RSA or ECDSA key without a password")
@@ -101,7 +101,7 @@ def alternative_name(host: str) -> x509.GeneralName:
 def _certificate_in(files: Files) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(files[CERTIFICATE])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ValueError(f"it has no certificate in {CERTIFICATE}") from None
 
 

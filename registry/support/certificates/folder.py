@@ -244,14 +244,14 @@ class Folder:
 def _certificates(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return []
 
 
 def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
-    except (InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError):
+    except InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError:
         return False
     return True
 
@@ -259,7 +259,7 @@ def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> b
 def _is_key_of(certificate: x509.Certificate, pem: bytes) -> bool:
     try:
         return load_pem_private_key(pem, None).public_key() == certificate.public_key()
-    except (TypeError, UnsupportedAlgorithm, ValueError):
+    except TypeError, UnsupportedAlgorithm, ValueError:
         return False
 
 

@@ -5,7 +5,6 @@ import time
 from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
@@ -18,8 +17,6 @@ RETRY_FOR_S = 30.0
 PAUSE_S = 1.0
 # A secret holds at most 1 MiB.
 MAX_ANSWER_BYTES = 4 * 1024 * 1024
-
-T = TypeVar("T")
 
 
 class ApiFailed(Exception):
@@ -38,7 +35,7 @@ class Api:
     group: str = "api/v1"
     retry_for_s: float = RETRY_FOR_S
 
-    def ask(
+    def ask[T](
         self, method: str, path: str, kind: type[T], body: object = None
     ) -> T | None:
         """Return the object; None if it is missing, or if a POST finds that it exists.

@@ -16,7 +16,7 @@ class Part:
     prefixes: tuple[str, ...]
 
     @classmethod
-    def of(cls, patterns: Iterable[str]) -> "Part":
+    def of(cls, patterns: Iterable[str]) -> Part:
         """Return the part that these patterns match."""
         given = (
             remote_name(p, "") if prefix_of(p) is None else p[:-1] for p in patterns

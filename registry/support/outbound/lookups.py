@@ -7,9 +7,7 @@ import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 # Limits the threads, so that a hanging resolver does not cost a new thread per try.
 MAX_THREADS = 256
@@ -49,9 +47,9 @@ class Lookups(ThreadPoolExecutor):
         loop.set_default_executor(self)
         _loops.add(loop)
 
-    def submit(
+    def submit[T](
         self, job: Callable[..., T], /, *args: Any, **kwargs: Any
-    ) -> "Future[T]":
+    ) -> Future[T]:
         """Start a job, which cannot be cancelled.
 
         Raises OSError, like a failed lookup, if there is no thread for the job.

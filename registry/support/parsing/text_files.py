@@ -118,7 +118,7 @@ def is_json(text: str) -> bool:
     """True if the text is JSON, without comments or extra commas."""
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

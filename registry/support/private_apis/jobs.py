@@ -19,8 +19,8 @@ class Job(msgspec.Struct, eq=False):
     """A coroutine that handles its own errors."""
 
     # From its ``__await__``: ``next`` sees the end without a costly exception.
-    steps: Generator[Any, None, None]
-    awaited: "asyncio.Future[Any] | None" = None
+    steps: Generator[Any]
+    awaited: asyncio.Future[Any] | None = None
     cancels: int = 0
     must_cancel: bool = False
 
@@ -76,7 +76,7 @@ class Jobs:
                     future = job.steps.throw(asyncio.CancelledError())
                 elif (future := next(job.steps, job)) is job:
                     continue
-            except (StopIteration, asyncio.CancelledError):
+            except StopIteration, asyncio.CancelledError:
                 continue
             except Exception as defect:  # The others go on.
                 loop.call_exception_handler(

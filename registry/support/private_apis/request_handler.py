@@ -48,7 +48,7 @@ class RequestHandler(web.RequestHandler):
         return not (self._waiter or self._messages or self._request_in_progress)
 
     @property
-    def task(self) -> "asyncio.Task[None] | None":
+    def task(self) -> asyncio.Task[None] | None:
         """The task that runs the handlers, unless it has ended."""
         task = self._task_handler
         return None if task is None or task.done() else task

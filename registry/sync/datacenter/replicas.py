@@ -7,7 +7,6 @@ import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TypeVar
 
 import aiohttp
 import msgspec
@@ -43,8 +42,6 @@ _HINTS = {
 }
 _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 _MAX_REASON_CHARS = 300
-
-T = TypeVar("T")
 
 
 class Unreadable(Exception):
@@ -131,7 +128,7 @@ class Replicas:
         except Unreadable:  # A gateway may let only /export through.
             return ()
 
-    async def _ask(self, url: str, path: str, kind: type[T]) -> T:
+    async def _ask[T](self, url: str, path: str, kind: type[T]) -> T:
         if self._token_file:
             with suppress(ValueError):  # While the file is being replaced.
                 self._token = header_from(self._token_file, TOKEN_OPTION)
@@ -157,7 +154,7 @@ class Replicas:
             raise _refusal(status, body)
         try:
             return decode(body, kind)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             raise Unreadable(NOT_A_REGISTRY, is_final=True) from None
 
 

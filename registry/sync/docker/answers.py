@@ -7,13 +7,11 @@ empty. Where "not told" must differ from "there is none", the empty value is Non
 
 from datetime import UTC, datetime
 from types import UnionType
-from typing import Any, TypeVar, cast, get_args, get_origin
+from typing import Any, cast, get_args, get_origin
 
 import msgspec
 
 NEVER = datetime.fromtimestamp(0, UTC)
-
-T = TypeVar("T")
 
 
 class _Answer(msgspec.Struct, rename="pascal"):
@@ -124,7 +122,7 @@ class Event(_Answer):
     time_ns: int = msgspec.field(name="timeNano", default=0)
 
 
-def decode(text: bytes, kind: type[T]) -> T:
+def decode[T](text: bytes, kind: type[T]) -> T:
     """Raise msgspec.DecodeError unless it is JSON, and a list or object as expected."""
     outer = list if get_origin(kind) is list else dict
     return cast(T, _read(msgspec.json.decode(text, type=outer), kind))

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -47,8 +47,6 @@ _OTHERS = (
     "destroy", "pause", "unpause", "rename", "health_status", "connect", "disconnect",
 )  # fmt: skip
 _TLS_HINT = "check DOCKER_TLS_VERIFY and the files in DOCKER_CERT_PATH"
-
-T = TypeVar("T")
 
 
 class EngineFailed(Exception):
@@ -236,7 +234,7 @@ class Engine:
                 return None
             raise
 
-    async def _read(self, kind: type[T], path: str, **query: str) -> T:
+    async def _read[T](self, kind: type[T], path: str, **query: str) -> T:
         async with self._get(path, **query) as answer:
             return decode(await _body(answer), kind)
 

@@ -43,7 +43,7 @@ class Run:
     # None until it is inspected after its end.
     is_removed: bool | None = None
 
-    def after(self, event: Event) -> "Run":
+    def after(self, event: Event) -> Run:
         """Note an event, and return the present run. Events may be repeated."""
         time_ns = event.time_ns or self.last_event_ns
         if event.action == "start" and time_ns > self.last_event_ns:

@@ -199,7 +199,7 @@ class File:
                 raise Mistake(_TARGETS, *at, "targets")
             yield _Definition(self.name, text, at, item)
 
-    def found(self, sync: str, machine: str, checks: "_Checks") -> DefinedServices:
+    def found(self, sync: str, machine: str, checks: _Checks) -> DefinedServices:
         """Return what it defines, given the top-level checks of its folder."""
         if (basis := (sync, machine, checks)) != self._cached[0]:
             try:
@@ -209,7 +209,7 @@ class File:
             self._cached = (basis, found)
         return self._cached[1]
 
-    def _translate(self, sync: str, machine: str, checks: "_Checks") -> DefinedServices:
+    def _translate(self, sync: str, machine: str, checks: _Checks) -> DefinedServices:
         if self.problem:
             raise _Broken(self.problem)
         origin, warnings = origin_of(self.name), list[str]()

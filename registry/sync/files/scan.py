@@ -43,7 +43,7 @@ class Stamp(NamedTuple):
         return self.inode, self.size_bytes, self.modified_ns
 
     @classmethod
-    def of(cls, found: os.stat_result, max_bytes: int) -> "Stamp":
+    def of(cls, found: os.stat_result, max_bytes: int) -> Stamp:
         error = ""
         if not stat.S_ISREG(found.st_mode):
             error = "is a pipe, socket or device; only regular files are read"

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from registry.client import Refused
 
@@ -27,12 +27,10 @@ NOT_FOUND = 404
 
 # Identifies an instance on both sides.
 Key = tuple[str, ...]
-D = TypeVar("D")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Registrant(Generic[D]):
+class Registrant[D]:
     """One instance, as one side lists it."""
 
     key: Key
@@ -76,7 +74,7 @@ def shared_places(records: Iterable[Registrant[Any]]) -> set[Key]:
 
 
 @dataclass(slots=True)
-class InstanceList(Generic[D]):
+class InstanceList[D]:
     """All instances of one side."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
@@ -108,7 +106,7 @@ Warn = Callable[[str], None]
 Clock = Callable[[], float]
 
 
-class SourceAdapter(Protocol[D]):
+class SourceAdapter[D](Protocol):
     """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
     # True if a record's stamp shows a restart of the source. Otherwise only a second
@@ -144,7 +142,7 @@ class SourceAdapter(Protocol[D]):
         return ""
 
 
-class MarkingAdapter(SourceAdapter[D], Protocol[D]):
+class MarkingAdapter[D](SourceAdapter[D], Protocol):
     """For an API that both sides speak, so that one class reads and writes both."""
 
     # True if this registry can hold all instances at one address, as of `read_here`.
@@ -198,7 +196,7 @@ class MarkingAdapter(SourceAdapter[D], Protocol[D]):
         """Remove an export from the source."""
 
 
-async def for_each(
+async def for_each[T](
     items: Iterable[T],
     work: Callable[[T], Awaitable[None]],
     *,

@@ -302,7 +302,7 @@ def _time(text: str) -> datetime:
         return datetime.fromisoformat(text)
     try:
         return datetime.fromtimestamp(unix / 1000 if unix >= _FIRST_MS else unix, UTC)
-    except (OverflowError, OSError):
+    except OverflowError, OSError:
         raise ValueError("no time") from None
 
 

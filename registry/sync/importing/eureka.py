@@ -252,7 +252,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def export(self, record: EurekaRecord, mark: str) -> None:
         app, instance_id = self.export_key(record)
-        instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
+        instance: dict[str, Any] = {
+            **_marked(record.details.instance, EXPORT_MARK, mark),
             "instanceId": instance_id,
             "leaseInfo": _lease_info(RENEWAL_S, LEASE_S),
         }
@@ -360,7 +361,7 @@ def _server_time_s(reply: SourceResponse) -> float:
     """Return 0 if the server does not tell its time."""
     try:
         return parsedate_to_datetime(reply.headers.get("Date", "")).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

@@ -5,13 +5,11 @@ mark with the id of our cluster. Nothing else is written or removed at the sourc
 """
 
 from dataclasses import dataclass
-from typing import Generic
 
 from registry.client import Refused, RegistryError, Unavailable
 from registry.sync.importing.adapter import (
     CONCURRENT_QUESTIONS,
     Clock,
-    D,
     ImportEvent,
     InstanceList,
     Key,
@@ -29,7 +27,7 @@ EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
 
 
 @dataclass(slots=True)
-class _Export(Generic[D]):
+class _Export[D]:
     record: Registrant[D]
     due_s: float = 0.0
     # Empty before the source has answered.
@@ -39,7 +37,7 @@ class _Export(Generic[D]):
     may_be_there: bool = False
 
 
-class Exports(Generic[D]):
+class Exports[D]:
     """What the import has registered at the source. Its methods raise RegistryError."""
 
     def __init__(

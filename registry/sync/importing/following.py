@@ -11,13 +11,11 @@ import asyncio
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Generic
 
 from registry.client import Refused, RegistryError, Unavailable
 from registry.sync.importing.adapter import (
     MAX_WAIT_S,
     Clock,
-    D,
     InstanceList,
     SourceAdapter,
     Warn,
@@ -31,7 +29,7 @@ LOOK_EVERY_S = 2.0
 TICK_S = 0.25
 
 
-class Run(Generic[D]):
+class Run[D]:
     """One run of the command. Its methods raise RegistryError."""
 
     def __init__(

@@ -8,7 +8,6 @@ the earlier registry. ``transitions`` has the states of an instance under both.
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import Generic
 
 from registry.client import Refused
 from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
@@ -16,7 +15,6 @@ from registry.sync.importing import losses
 from registry.sync.importing.adapter import (
     MAX_WAIT_S,
     Clock,
-    D,
     ImportEvent,
     InstanceList,
     Key,
@@ -94,7 +92,7 @@ class Sightings:
 
 
 @dataclass(slots=True)
-class Tracked(Generic[D]):
+class Tracked[D]:
     """An instance of the source, and what became of it here."""
 
     record: Registrant[D]
@@ -124,7 +122,7 @@ class Tracked(Generic[D]):
     lost_under: tuple[bool, str] | None = None
 
 
-class Mirror(ABC, Generic[D]):
+class Mirror[D](ABC):
     """The copies of one source. Its methods raise RegistryError."""
 
     def __init__(self, transitions: Transitions, report: Report, clock: Clock) -> None:
@@ -191,7 +189,7 @@ class Mirror(ABC, Generic[D]):
         self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
-class MarkedMirror(Mirror[D]):
+class MarkedMirror[D](Mirror[D]):
     """Copies that have a mark, and follow each change at the source.
 
         listed there -> COPIED -+- its service registers, or reports, here -> MOVED
@@ -493,5 +491,5 @@ class MarkedMirror(Mirror[D]):
         self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
 
-def _sighted(record: Registrant[D]) -> str:
+def _sighted[D](record: Registrant[D]) -> str:
     return repr((record.key, record.stamp))

@@ -32,7 +32,6 @@ from registry.sync.importing.adapter import (
     InstanceList,
     Key,
     Report,
-    T,
     Warn,
     for_each,
     reporting,
@@ -270,7 +269,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         state = _decoded(body, Living)
         return _decoded(body, Gone) if state.status == losses.GONE else state
 
-    async def _read(self, path: str, shape: type[T]) -> T:
+    async def _read[T](self, path: str, shape: type[T]) -> T:
         return _decoded((await self._asker.read(path)).body, shape)
 
     async def _send(self, method: str, route: str, record: EarlierRecord) -> int:
@@ -332,7 +331,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return answer.status == 200
 
 
-def _decoded(body: bytes, shape: type[T]) -> T:
+def _decoded[T](body: bytes, shape: type[T]) -> T:
     try:
         return decode(body, shape)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -28,11 +28,9 @@ from registry.sync.importing.adapter import (
     ANSWER_S,
     FIRST_ANSWER_S,
     NOT_FOUND,
-    D,
     InstanceList,
     MarkingAdapter,
     Registrant,
-    T,
 )
 from registry.sync.importing.losses import GONE, can_separate
 from registry.sync.importing.source import ConsulToken, Login, Source
@@ -91,7 +89,7 @@ class SourceResponse:
             )
         return self.decoded(Cluster).cluster_id
 
-    def decoded(self, shape: type[T], api: str = _OUR_API) -> T:
+    def decoded[T](self, shape: type[T], api: str = _OUR_API) -> T:
         """Return the body. Raises Refused if it has another shape."""
         try:
             if api == _OUR_API:
@@ -259,7 +257,7 @@ class Side:
 
 
 @dataclass
-class ApiAdapter(MarkingAdapter[D]):
+class ApiAdapter[D](MarkingAdapter[D]):
     """Eureka or Consul. A registry like ours may stand in for either."""
 
     source: Source

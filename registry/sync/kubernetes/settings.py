@@ -3,7 +3,6 @@
 import re
 from collections.abc import Mapping, Sized
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import msgspec
 
@@ -33,8 +32,6 @@ _OF_CHART = f"{PREFIX}replicas-of"
 # The other half is for what the sync adds.
 MAX_METADATA_KEYS = limits.MAX_METADATA_KEYS // 2
 MAX_METADATA_BYTES = limits.MAX_METADATA_BYTES // 2
-
-T = TypeVar("T", bound=Sized)
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,7 +167,7 @@ def _line(text: str, max_chars: int) -> str:
     return _short(text, max_chars)
 
 
-def _small(items: T, max_items: int, max_bytes: int) -> T:
+def _small[T: Sized](items: T, max_items: int, max_bytes: int) -> T:
     if len(items) > max_items or len(msgspec.json.encode(items)) > max_bytes:
         raise ValueError(f"goes beyond {max_items} entries or {max_bytes} bytes in all")
     return items

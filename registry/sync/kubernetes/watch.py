@@ -5,7 +5,6 @@ import random
 import time
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -21,8 +20,6 @@ MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
 # The server is asked to end a watch after this share of our own time limit. That tells
 # a quiet watch from a dead connection.
 WATCH_SHARE = 0.75
-
-T = TypeVar("T", KubernetesService, Slice, LabelledPod)
 
 
 class _Position(msgspec.Struct):
@@ -40,7 +37,7 @@ class _Event(msgspec.Struct):
     object: msgspec.Raw
 
 
-class Watch(Generic[T]):
+class Watch[T: (KubernetesService, Slice, LabelledPod)]:
     """After a failure the objects stay as they are, until a new list is complete."""
 
     def __init__(

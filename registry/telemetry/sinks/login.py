@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import Destination, LoginRefused, Sink
@@ -92,9 +91,6 @@ def _digest(target: Destination, salt: bytes) -> bytes:
     return salt + hashlib.scrypt(login, salt=salt, n=_COST, r=8, p=1)
 
 
-Result = TypeVar("Result")
-
-
 class LoginGuard:
     """A sink that tries each login once; see ``Sink``.
 
@@ -128,7 +124,7 @@ class LoginGuard:
         if self._sink is not None:
             self._sink.close()
 
-    def _try(self, ask: Callable[[Sink], Result]) -> Result:
+    def _try[Result](self, ask: Callable[[Sink], Result]) -> Result:
         target = self._current()
         if self._sink is None or target != self._target:
             sink = self._make(target)

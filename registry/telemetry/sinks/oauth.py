@@ -114,7 +114,7 @@ class AccessTokens:
             try:
                 # Not strict: some servers send the lifetime as a string.
                 return msgspec.json.decode(body, type=_Grant, strict=False)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 text = f"{self._server} sent no valid access token"
                 raise Unavailable(text, needs_operator=True) from None
         error = found[1].decode() if (found := _ERROR.search(body)) else ""

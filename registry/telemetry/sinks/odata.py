@@ -22,7 +22,7 @@ one deadline for a whole request, cookies, proxies, compression.
 import asyncio
 from base64 import b64encode
 from collections.abc import Callable, Coroutine, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import aiohttp
 import orjson
@@ -72,7 +72,6 @@ _TOKEN_REFUSED = {
     f' "{WRITER_SCOPE}" to "authorities" in xs-security.json, and deploy again',
 }
 
-Result = TypeVar("Result")
 Shown = Callable[[str], str]
 
 
@@ -142,10 +141,10 @@ class ODataSink:
             self._runner.run(self._session.close())
         self._runner.close()
 
-    def _run(self, work: Coroutine[object, object, Result]) -> Result:
+    def _run[Result](self, work: Coroutine[object, object, Result]) -> Result:
         try:
             return self._runner.run(asyncio.wait_for(work, DEADLINE_S))
-        except (Unavailable, Rejected):
+        except Unavailable, Rejected:
             # Read the metadata again: the service may come back with other columns.
             self._model = None
             raise
@@ -359,6 +358,6 @@ def _reason(status: int, body: bytes) -> str:
     """Return the status with the OData error's message, or the start of the body."""
     try:
         said = str(orjson.loads(body)["error"]["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         said = body[:_READ_ERROR_BYTES].decode("utf-8", "replace")
     return f"HTTP {status}: {said}" if said else f"HTTP {status}"

@@ -19,13 +19,11 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
 from registry.telemetry.log_writer import write_all
-
-T = TypeVar("T")
 
 SEGMENT_BYTES = 1024 * 1024
 MAX_BYTES = 64 * 1024 * 1024
@@ -234,7 +232,7 @@ class Spool:
         first = Mark(min(self._sizes, default=0), 0)
         try:
             segment, offset, crc = _SENT.unpack((self._directory / "sent").read_bytes())
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return first
         is_whole = crc == zlib.crc32(_SENT.pack(segment, offset, 0))
         return max(first, Mark(segment, offset)) if is_whole else first
@@ -259,7 +257,7 @@ def _sizes_in(directory: Path) -> dict[int, int]:
     return {int(name[:12]): (directory / name).stat().st_size for name in names}
 
 
-def batch(
+def batch[T](
     items: Iterable[T], size_of: Callable[[T], int], max_count: int, max_bytes: int
 ) -> list[T]:
     """Return the first items within both limits, but at least one if there is any."""

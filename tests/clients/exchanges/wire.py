@@ -96,7 +96,7 @@ class Peer:
                 return {"body": body, "trailers": self.fields() or None}
             size = headers.get("content-length", str(unframed_size))
             return {"body": self.read(int(size.split()[0]))}
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             return {"body": BROKEN}
 
     def response(self, method="GET"):
@@ -197,7 +197,7 @@ class Way:
             caller.send(self.addressed(sent))
             try:
                 got = caller.response(sent.partition(" ")[0])
-            except (EOFError, ConnectionError):
+            except EOFError, ConnectionError:
                 got = {"body": BROKEN}
             arrived, instance.responses = instance.requests[:], []
             is_open = got.pop("version", "") == "HTTP/1.1" and CLOSE not in sent

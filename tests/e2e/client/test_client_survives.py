@@ -42,7 +42,7 @@ class Scene:
 
     replicas: ProcessCluster
     relays: Relays
-    service: "subprocess.Popen[str]"
+    service: subprocess.Popen[str]
     service_id: str
     view: BlockingView
 

@@ -30,7 +30,7 @@ class Hammer(Background):
         while not self.is_over:
             try:
                 reply = ask(self._url, "/services/many")
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 self.answers["no answer"] += 1
                 continue
             if reply.status == 200:

@@ -25,7 +25,7 @@ FORBIDDEN = "127.0.0.9"
 
 
 class Pages(BaseHTTPRequestHandler):
-    server: "Service"
+    server: Service
 
     def do_GET(self) -> None:
         self.server.asked[self.path] += 1

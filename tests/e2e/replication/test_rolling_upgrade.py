@@ -66,7 +66,7 @@ NO_LEADER = ("no_leader", "not_caught_up", "outcome_unknown", "stopping")
 
 
 @pytest.fixture
-def crowds() -> Iterator["Crowds"]:
+def crowds() -> Iterator[Crowds]:
     with web_server(lambda *_: (200, "")) as open_, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         yield Crowds(int(open_.rpartition(":")[2]), closed.getsockname()[1])
@@ -79,7 +79,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
     release: str,
     tmp_path: Path,
     tmp_path_factory: pytest.TempPathFactory,
-    crowds: "Crowds",
+    crowds: Crowds,
     tell: Tell,
 ) -> None:
     old = serve_command(released_code(release, tmp_path_factory))

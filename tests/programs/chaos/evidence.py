@@ -6,7 +6,7 @@ seconds on the monotonic clock of the one machine that runs the test.
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -144,7 +144,6 @@ class Ending(msgspec.Struct, frozen=True, tag="ending", omit_defaults=True):
 
 
 Record = Run | Call | KeyCall | Told | Life | Fault | Look | Stuck | Ending
-R = TypeVar("R", bound=msgspec.Struct)
 
 _encoder = msgspec.json.Encoder()
 _decoder: msgspec.json.Decoder[Record] = msgspec.json.Decoder(Record)
@@ -162,7 +161,7 @@ class Evidence:
         """Take one more."""
         self._by_kind.setdefault(type(record), []).append(record)
 
-    def of(self, kind: type[R]) -> list[R]:
+    def of[R: msgspec.Struct](self, kind: type[R]) -> list[R]:
         """Return the records of a kind, as they came."""
         found = self._by_kind.get(kind, [])
         return [record for record in found if isinstance(record, kind)]

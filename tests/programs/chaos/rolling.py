@@ -57,7 +57,7 @@ class Reads(Background):
     def _read(self) -> None:
         try:
             reply = ask(self._url, "/services/steady", timeout_s=2.0)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.failed_s.append(time.monotonic())
             return
         if reply.status != 200:

@@ -88,7 +88,7 @@ def touched(
     return {node_id: Spans(spans).merged for node_id, spans in found.items()}
 
 
-def by_replica(evidence: Evidence, verbs: Collection[str] | None = None) -> "ByReplica":
+def by_replica(evidence: Evidence, verbs: Collection[str] | None = None) -> ByReplica:
     """Return ``touched`` to be asked about any replica, also one without a fault."""
     return ByReplica(touched(evidence, verbs))
 

@@ -80,7 +80,7 @@ class Client:
                         answer.raise_for_status()
                         await answer.read()
                 return number
-            except (aiohttp.ClientError, TimeoutError, RegistryError):
+            except aiohttp.ClientError, TimeoutError, RegistryError:
                 continue
         return -TRIES
 

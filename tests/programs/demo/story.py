@@ -176,5 +176,5 @@ async def _role(web: aiohttp.ClientSession, url: str) -> str:
     try:
         async with web.get(f"{url}/cluster") as answer:
             return str((await answer.json())["role"])
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         return ""

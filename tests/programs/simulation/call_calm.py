@@ -54,7 +54,7 @@ class CallCalm:
     """Judges all replicas in calm weather."""
 
     def __init__(
-        self, workload: "CallWorkload", nodes: list[SimNode], random: Random
+        self, workload: CallWorkload, nodes: list[SimNode], random: Random
     ) -> None:
         self._workload = workload
         self._nodes = nodes

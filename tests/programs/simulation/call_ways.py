@@ -5,7 +5,7 @@ tell the judge of it.
 import asyncio
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, MutableMapping
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import structlog
 
@@ -33,8 +33,6 @@ from tests.programs.simulation.watch_truth import WatchTruth
 from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.node import SimNode
 from tests.support.simulation.node_loop import NodeLoop
-
-T = TypeVar("T")
 
 CANARY = ServiceId("a-canary")
 
@@ -156,7 +154,7 @@ class CallWays:
 
     # -- how they ask
 
-    async def ask(
+    async def ask[T](
         self, node: SimNode, ask: Callable[[CallReplica, float], Awaitable[T]]
     ) -> T | None:
         """Ask once; None if it was refused, not answered, or the outcome is unknown."""
@@ -177,7 +175,7 @@ class CallWays:
         try:
             async with asyncio.timeout(GIVES_UP_S):
                 return await node.call(inside)
-        except (ClusterError, NodeDown, TimeoutError):
+        except ClusterError, NodeDown, TimeoutError:
             return None
 
     # -- the rest of the world

@@ -500,7 +500,7 @@ def _reads_without_a_majority() -> None:
     """A leader takes its own commit index for current, and asks no other replica."""
     begin = ReadIndex.begin
 
-    def alone(self: ReadIndex) -> "asyncio.Future[int] | None":
+    def alone(self: ReadIndex) -> asyncio.Future[int] | None:
         if not (index := self._own_index()):
             return begin(self)
         answer = asyncio.get_running_loop().create_future()

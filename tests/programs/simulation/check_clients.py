@@ -48,7 +48,7 @@ NOTES = ("", "said so", "no report yet")
 class Reporter:
     """One service with reported checks; ``moods`` is what it says of each."""
 
-    def __init__(self, number: int, workload: "CheckWorkload", random: Random) -> None:
+    def __init__(self, number: int, workload: CheckWorkload, random: Random) -> None:
         self.service_id = ServiceId(f"{REPORTER}{number}")
         self.checks = tuple(
             NamedCheck(

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from math import inf
 from random import Random
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from cluster.errors import ClusterError, Refused
 from cluster.state_machine import LEFT_OUT, Applied
@@ -23,8 +23,6 @@ from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.network import SimNetwork
 from tests.support.simulation.node import SimNode
-
-T = TypeVar("T")
 
 Ask = Callable[[SimNode], Awaitable[object]]
 
@@ -197,7 +195,7 @@ class Caller:
         self.judge.counts["commands of the new version"] += 1
         return marked(command)
 
-    async def read(
+    async def read[T](
         self, node: SimNode, look: Callable[[], T]
     ) -> tuple[T, float, float] | None:
         """Read behind a barrier: what ``look`` saw, the times of call and answer."""
@@ -231,7 +229,7 @@ class Caller:
         if await self._answer(node, ask, wait_s) is True:
             self.judge.counts["session reads"] += 1
 
-    async def _answer_of_member(
+    async def _answer_of_member[T](
         self, node: SimNode, ask: Callable[[ReplicaPort], Awaitable[T]], wait_s: float
     ) -> T | Exception:
         """Ask for what only a member can answer."""
@@ -245,7 +243,7 @@ class Caller:
         removals.check_answer(life, notice, answer)
         return answer
 
-    async def _answer(
+    async def _answer[T](
         self, node: SimNode, ask: Callable[[ReplicaPort], Awaitable[T]], wait_s: float
     ) -> T | Exception:
         try:

@@ -223,7 +223,7 @@ class Scene:
     told: ToldJudge
     make_prober: Callable[..., Prober] = SimProber
     # Further background tasks of each replica.
-    tasks: tuple[Callable[["DutyReplica"], Awaitable[None]], ...] = ()
+    tasks: tuple[Callable[[DutyReplica], Awaitable[None]], ...] = ()
 
 
 def kind_of(config: ClusterConfig, *parts: type) -> type:

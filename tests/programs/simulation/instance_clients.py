@@ -54,7 +54,7 @@ SLACK_S = 2.0
 class Member:
     """One registration or record, and how it really is."""
 
-    def __init__(self, command: Register, workload: "InstanceWorkload", random: Random):
+    def __init__(self, command: Register, workload: InstanceWorkload, random: Random):
         self.command = command
         self.service_id = command.service_id
         self.passes = {check.id: random.random() < 0.7 for check in command.checks}

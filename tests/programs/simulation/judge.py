@@ -91,7 +91,7 @@ class Judge:
         self._schema_spans: dict[int, tuple[int, int]] = {}
         self._digest = hashlib.sha256()
 
-    def successor(self) -> "Judge":
+    def successor(self) -> Judge:
         """Return a judge for replicas that have forgotten a part of the log.
 
         It compares what they apply with nothing that was before. But if they become one

@@ -88,5 +88,5 @@ class KeyWorkload(LeaseWorkload):
         try:
             async with asyncio.timeout(GIVES_UP_S + WAIT_S * ("wait=" in target)):
                 return await node.call(inside)
-        except (ClusterError, NodeDown, TimeoutError):
+        except ClusterError, NodeDown, TimeoutError:
             return Response(0)

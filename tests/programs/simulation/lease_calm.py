@@ -32,7 +32,7 @@ class Calm:
     """Judges the lists of all replicas in calm weather."""
 
     def __init__(
-        self, workload: "LeaseWorkload", nodes: list[SimNode], random: Random
+        self, workload: LeaseWorkload, nodes: list[SimNode], random: Random
     ) -> None:
         self._workload = workload
         self._nodes = nodes

@@ -10,7 +10,7 @@ import asyncio
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, MutableMapping
 from random import Random
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import msgspec
 import structlog
@@ -41,8 +41,6 @@ from tests.support.oracles import catalog_invariants
 from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.node import SimNode
 from tests.support.simulation.node_loop import NodeLoop
-
-T = TypeVar("T")
 
 SERVICES = 12
 CANARY_EACH_S = 0.15
@@ -246,7 +244,7 @@ class LeaseWorkload:
 
         return await self._ask(node, ask)
 
-    async def _ask(
+    async def _ask[T](
         self, node: SimNode, ask: Callable[[DutyReplica, float], Awaitable[T]]
     ) -> T | None:
         """Ask once; None if it was refused, not answered, or the outcome is unknown."""
@@ -266,7 +264,7 @@ class LeaseWorkload:
         try:
             async with asyncio.timeout(GIVES_UP_S + self._slow_s):
                 return await node.call(inside)
-        except (ClusterError, NodeDown, TimeoutError):
+        except ClusterError, NodeDown, TimeoutError:
             return None
 
     # -- the rest of the world

@@ -28,7 +28,7 @@ class ListCommand(NamedTuple):
         return msgspec.msgpack.encode(self)
 
     @classmethod
-    def decode(cls, data: bytes) -> "ListCommand":
+    def decode(cls, data: bytes) -> ListCommand:
         """Parse from the log."""
         return msgspec.msgpack.decode(data, type=cls)
 

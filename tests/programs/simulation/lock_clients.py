@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import count, cycle
-from typing import TypeVar
 
 from registry.coordination.locks.requests import Contender, Locks
 from registry.errors import LockHeld, LockNotHeld
@@ -46,8 +45,6 @@ from tests.programs.simulation.versions import NEW
 from tests.programs.simulation.watch_truth import WatchTruth
 from tests.support.oracles import lock_invariants
 from tests.support.simulation.node import SimNode
-
-T = TypeVar("T")
 
 SERVICE, HOST = ServiceName("db"), "10.0.0.1"
 ELECTION = f"leader:{SERVICE}"
@@ -236,7 +233,7 @@ class LockWorkload(LeaseWorkload):
                 return None
         return await arrive(0.0)
 
-    async def _ask_locks(
+    async def _ask_locks[T](
         self, node: SimNode, ask: Callable[[Locks, float], Awaitable[T]]
     ) -> T | None:
         def inside(replica: DutyReplica, deadline_s: float) -> Awaitable[T]:

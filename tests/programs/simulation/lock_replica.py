@@ -72,7 +72,7 @@ class Backup:
     schema: int = SCHEMA
 
     @classmethod
-    def from_before_locks(cls) -> "Backup":
+    def from_before_locks(cls) -> Backup:
         """Return what the cluster saved when it was empty, and not upgraded yet."""
         return cls(
             "old schema", list(ReplicatedCatalog().snapshot()), SchemaOf.keys - 1

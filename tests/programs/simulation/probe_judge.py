@@ -128,7 +128,7 @@ class CheckProber:
         node_id: str,
         net: SimNetwork,
         random: Random,
-        judge: "InstanceJudge",
+        judge: InstanceJudge,
         leads_term: Callable[[], int | None],
         catalog: Catalog,
     ) -> None:

@@ -15,7 +15,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from random import Random
-from typing import TypeVar
 
 from cluster.errors import ClusterError
 from registry.errors import RegistryError, TokensNotReady, UpgradePending
@@ -32,8 +31,6 @@ from tests.programs.tokens.clients import Order, TokenClients
 from tests.programs.tokens.judge import OPS, Answer, Op, Result, Token, TokenJudge
 from tests.support.simulation.host import NodeDown
 from tests.support.simulation.node import SimNode
-
-T = TypeVar("T")
 
 GIVES_UP_S = 8.0
 # After this time, no command of the clients is under way any more.
@@ -121,7 +118,7 @@ class TokenWorkload(LeaseWorkload):
             before = own.status()
             try:
                 unconfirmed = (await own.manage(order)).unconfirmed
-            except (TokensNotReady, UpgradePending):
+            except TokensNotReady, UpgradePending:
                 return None
             except RegistryError as error:
                 if error.status <= 500:
@@ -205,7 +202,7 @@ class TokenWorkload(LeaseWorkload):
 
         return await self._call(replica, inside)
 
-    async def _call(
+    async def _call[T](
         self, replica: str, ask: Callable[[TokenReplica], Awaitable[T]]
     ) -> T | None:
         async def inside(own: TokenReplica) -> T:
@@ -218,5 +215,5 @@ class TokenWorkload(LeaseWorkload):
         try:
             async with asyncio.timeout(GIVES_UP_S):
                 return await self._nodes[replica].call(inside)
-        except (ClusterError, NodeDown, TimeoutError):
+        except ClusterError, NodeDown, TimeoutError:
             return None

@@ -98,7 +98,7 @@ async def is_finalized(node: SimNode, within_s: float = FINALIZE_S) -> bool:
     try:
         async with asyncio.timeout(2 * within_s):
             schema = await node.call(lambda r: r.finalize(deadline_s=deadline_s))
-    except (NodeDown, ClusterError, TimeoutError):
+    except NodeDown, ClusterError, TimeoutError:
         return False
     return schema >= NEW
 

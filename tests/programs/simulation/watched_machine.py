@@ -7,7 +7,7 @@ catalog, its listeners must have been told of every change.
 
 import hashlib
 from collections.abc import Iterable, Iterator
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -18,8 +18,6 @@ from tests.programs.simulation.judge import Judge, place
 from tests.programs.simulation.versions import FIRST, understood
 from tests.support.one_by_one import OneByOne
 from tests.support.oracles.catalog_copy import CatalogCopy
-
-M = TypeVar("M")
 
 
 class Comparable(StateMachine, Protocol):
@@ -146,7 +144,7 @@ class WatchedMachine(OneByOne):
         )
 
 
-def inner_of(machine: StateMachine | None, kind: type[M]) -> M:
+def inner_of[M](machine: StateMachine | None, kind: type[M]) -> M:
     """Return the state machine of ``kind`` behind the judge's."""
     assert isinstance(machine, WatchedMachine)
     assert isinstance(machine.inner, kind)

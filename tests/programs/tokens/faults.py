@@ -168,7 +168,7 @@ class _OverHttp:
                 body=None if body is None else msgspec.json.encode(body),
                 headers=bearer(secret),
             )
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return web.Answer(0, 0, b"")
 
 

@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 @contextmanager
 def small_disk(
     folder: Path, *, megabytes: int, inodes: int = 100_000
-) -> Iterator["SmallDisk"]:
+) -> Iterator[SmallDisk]:
     """Mount one at ``folder``, which is made; skip the test if that is not possible."""
     if os.geteuid() != 0:
         missing = "to mount a small disk needs root"

@@ -91,7 +91,7 @@ class Machines:
         self._port = socket.create_server(("127.0.0.1", 0))
         self._thread = threading.Thread(target=self._serve, name="systemd")
 
-    def __enter__(self) -> "Machines":
+    def __enter__(self) -> Machines:
         self._thread.start()
         return self
 

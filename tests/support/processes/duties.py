@@ -133,7 +133,7 @@ class Heartbeats(Background):
         url = self._urls[self._at % len(self._urls)]
         try:
             reply = heartbeat(url, service_id, timeout_s=ANSWER_S)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self._at += 1
             return False
         if reply.status != 200:

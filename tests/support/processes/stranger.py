@@ -24,7 +24,7 @@ class Stranger:
         self._socket = socket.create_connection((LOOPBACK, port), DEADLINE_S)
         self._established: Established | None = None
 
-    def __enter__(self) -> "Stranger":
+    def __enter__(self) -> Stranger:
         return self
 
     def __exit__(self, *_: object) -> None:

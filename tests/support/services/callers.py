@@ -53,7 +53,7 @@ class Link:
             self._connection.request(method, path, body=data)
             with self._connection.getresponse() as answer:
                 return Reply(answer.status, answer.read())
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self._connection.close()
             return None
 
@@ -143,7 +143,7 @@ def call(host: str, port: int) -> dict[str, object]:
         told = {"outcome": "connect_error"}
     except TimeoutError:
         told = {"outcome": "timeout"}
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         told = {"outcome": "reset"}
     finally:
         connection.close()

@@ -57,7 +57,7 @@ class _Order(msgspec.Struct, frozen=True):
 class FailingService:
     """One of them, as the test sees it; to be used from one thread."""
 
-    def __init__(self, of: "FailingServices", number: int, port: int) -> None:
+    def __init__(self, of: FailingServices, number: int, port: int) -> None:
         self.host = LOOPBACK
         self.port = port
         self._of = of
@@ -172,7 +172,7 @@ class _Served:
                     await self._answer(reader, writer)
                 else:
                     await self._call(reader, writer)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return  # It was asked no more.
         finally:
             self._open.discard(writer)

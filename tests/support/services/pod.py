@@ -36,7 +36,7 @@ class Pod:
         self.host, self.port = self.server.server_address
         threading.Thread(target=self.server.serve_forever, args=(0.02,)).start()
 
-    def register(self, name: str, at: "Pod | None" = None, *, named=True) -> None:
+    def register(self, name: str, at: Pod | None = None, *, named=True) -> None:
         binding = {"kubernetes.io": {"pod": {"name": name, "uid": self.uid}}}
         token = CLUSTER.token(f"shop/{name}", **binding if named else {})
         at = at or self

@@ -69,7 +69,7 @@ class SmallService:
                 head = f"HTTP/1.1 {status} x\r\nContent-Length: 2\r\n\r\nok"
                 writer.write(head.encode())
                 await writer.drain()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return  # It was asked no more.
         finally:
             self._open.discard(writer)

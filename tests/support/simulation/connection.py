@@ -21,8 +21,8 @@ class Connection:
     def __init__(
         self,
         net: SimNetwork,
-        dialler: "SimLinks | End",
-        target: "SimLinks | End",
+        dialler: SimLinks | End,
+        target: SimLinks | End,
         *,
         may_repeat: bool = True,
     ) -> None:

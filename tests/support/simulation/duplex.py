@@ -23,7 +23,7 @@ SILENCE_S = LinkLimits().silence_s
 class End:
     """One side of such a connection. It stands in for an outgoing ``Connection``."""
 
-    def __init__(self, net: SimNetwork, own: "SimLinks", target: "SimLinks") -> None:
+    def __init__(self, net: SimNetwork, own: SimLinks, target: SimLinks) -> None:
         self.node_id, self.loop = own.node_id, own.loop
         self.target = target
         self.open = True
@@ -39,10 +39,10 @@ class End:
     def accept(
         cls,
         net: SimNetwork,
-        member: "SimLinks",
-        reader: "SimLinks",
-        on_opened: Callable[["End"], None],
-    ) -> "End":
+        member: SimLinks,
+        reader: SimLinks,
+        on_opened: Callable[[End], None],
+    ) -> End:
         """Return the member's end; ``on_opened`` later gets the read replica's."""
         near, far = cls(net, member, reader), cls(net, reader, member)
         near._way = Connection(net, near, far, may_repeat=False)

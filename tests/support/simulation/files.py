@@ -48,7 +48,7 @@ class _Handle:
 
     __slots__ = ("_files", "_generation", "inode")
 
-    def __init__(self, files: "SimFiles", inode: _Inode) -> None:
+    def __init__(self, files: SimFiles, inode: _Inode) -> None:
         self._files = files
         self._generation = files.generation
         self.inode = inode
@@ -263,7 +263,7 @@ class SimFiles:
         after_bytes = sum(len(inode.data) for inode in self._seen.values())
         self.free += before_bytes - after_bytes
 
-    def image(self) -> "SimFiles":
+    def image(self) -> SimFiles:
         """Return a copy of the disk at this moment: of all files, what is synced."""
         copy = SimFiles()
         for name, inode in self._safe.items():

@@ -165,7 +165,7 @@ class SimLinks:
         if not self.deliver(connection.dialler, frame):
             self._end_incoming(connection)
 
-    def deliver(self, sender: "SimLinks", frame: bytes) -> bool:
+    def deliver(self, sender: SimLinks, frame: bytes) -> bool:
         """Give a frame to the replica; False if it ends the link for that."""
         if self._closed or self._events is None:
             return True
@@ -228,7 +228,7 @@ class SimLinks:
         else:
             there.loop.call_soon(there._answer, self, attempt, hello)
 
-    def _answer(self, caller: "SimLinks", attempt: int, hello: bytes) -> None:
+    def _answer(self, caller: SimLinks, attempt: int, hello: bytes) -> None:
         """Judge the hello of a peer that dialled us."""
         if self._closed or self._events is None:
             return
@@ -253,7 +253,7 @@ class SimLinks:
         ours = self._events.hello()
         caller._back(self.node_id, lambda: caller._greeted(connection, attempt, ours))
 
-    def _accept_reader(self, caller: "SimLinks", attempt: int) -> None:
+    def _accept_reader(self, caller: SimLinks, attempt: int) -> None:
         """Its former connection ends without a call of ``on_disconnected``."""
         assert self._events is not None
         if (former := self._outgoing.get(caller.name)) is not None:
@@ -296,7 +296,7 @@ class SimLinks:
             self.node_id, peer, lambda: there.loop.call_soon(there._met, self)
         )
 
-    def _met(self, caller: "SimLinks") -> None:
+    def _met(self, caller: SimLinks) -> None:
         """A peer has connected to us; before that, nothing proves where it is."""
         if self._closed:
             return

@@ -18,10 +18,7 @@ from contextvars import Context, copy_context
 from heapq import heappop, heappush
 from itertools import count
 from math import ceil
-from typing import Any, TypeVar, TypeVarTuple
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
+from typing import Any
 
 QUANTA_PER_S = 2.0**30
 # Turns of the loop without any progress of time before it is called a livelock.
@@ -64,7 +61,7 @@ class Callback:
     def run(self) -> None:
         try:
             self._context.run(self.function, *self._args)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             raise
         except BaseException as error:
             message = f"Exception in callback {self.function!r}"
@@ -114,7 +111,7 @@ class SimLoop(asyncio.BaseEventLoop):
             self.running = loop
             events._set_running_loop(loop)
 
-    def run_as(
+    def run_as[T](
         self, loop: asyncio.AbstractEventLoop | None, action: Callable[[], T]
     ) -> T:
         """Call ``action`` at once, as code of ``loop`` (None: of a thread)."""
@@ -127,7 +124,7 @@ class SimLoop(asyncio.BaseEventLoop):
 
     # -- scheduling
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
         callback: Callable[[*Ts], object],
         *args: *Ts,
@@ -140,7 +137,7 @@ class SimLoop(asyncio.BaseEventLoop):
 
     call_soon_threadsafe = call_soon
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[*Ts], object],
@@ -150,7 +147,7 @@ class SimLoop(asyncio.BaseEventLoop):
         """Run ``callback`` once ``delay`` seconds have passed."""
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
         callback: Callable[[*Ts], object],

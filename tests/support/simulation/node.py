@@ -12,7 +12,7 @@ import errno
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from random import Random
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from cluster.config import ClusterConfig
 from cluster.errors import ClusterError, StartRefused
@@ -25,8 +25,6 @@ from tests.support.simulation.host import Host, NodeDown, ReplicaPort
 from tests.support.simulation.links import PORT, SimLinks
 from tests.support.simulation.node_loop import NodeLoop
 from tests.support.simulation.worker import Crash, SimWorker
-
-T = TypeVar("T")
 
 # A life's monotonic clock begins at a whole number of seconds below this.
 BOOT_CLOCK_S = 2**16
@@ -53,7 +51,7 @@ class SimNode:
         config: ClusterConfig,
         files: SimFiles,
         random: Random,
-        make_machine: Callable[["SimNode"], StateMachine],
+        make_machine: Callable[[SimNode], StateMachine],
     ) -> None:
         self.node_id = config.node_id
         self.is_reader = is_of_reader(config)
@@ -200,7 +198,7 @@ class SimNode:
         try:
             async with asyncio.timeout(within_s):
                 await self.call(lambda replica: replica.stop())
-        except (NodeDown, ClusterError):
+        except NodeDown, ClusterError:
             return True
         except TimeoutError:
             graceful = False
@@ -309,7 +307,7 @@ class SimNode:
             return None
         return loop.run_inside(replica.status)
 
-    def call(self, ask: Callable[[ReplicaPort], Awaitable[T]]) -> "asyncio.Future[T]":
+    def call[T](self, ask: Callable[[ReplicaPort], Awaitable[T]]) -> asyncio.Future[T]:
         """Call the replica on its own loop; the future belongs to the simulation's."""
         answer: asyncio.Future[T] = self._host.sim.create_future()
         loop, replica = self._loop, self.replica
@@ -319,16 +317,16 @@ class SimNode:
         self._calls[answer] = None
         task = loop.create_task(self._serve(answer, replica, ask))
 
-        def gone(answered: "asyncio.Future[T]") -> None:
+        def gone(answered: asyncio.Future[T]) -> None:
             if answered.cancelled():  # the client closed its connection
                 loop.call_soon(task.cancel)
 
         answer.add_done_callback(gone)
         return answer
 
-    async def _serve(
+    async def _serve[T](
         self,
-        answer: "asyncio.Future[T]",
+        answer: asyncio.Future[T],
         replica: ReplicaPort,
         ask: Callable[[ReplicaPort], Awaitable[T]],
     ) -> None:

@@ -16,12 +16,9 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import Executor
 from contextvars import Context
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from tests.support.simulation.loop import Callback, SimLoop
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 Complaint = Callable[[dict[str, Any]], None]
 
@@ -62,7 +59,7 @@ class NodeLoop(asyncio.BaseEventLoop):
             self.sim.advance(self._cost_s)
         return self.sim.now_s + self._offset_s
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
         callback: Callable[[*Ts], object],
         *args: *Ts,
@@ -75,7 +72,7 @@ class NodeLoop(asyncio.BaseEventLoop):
 
     call_soon_threadsafe = call_soon  # The simulation has one thread.
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[*Ts], object],
@@ -89,7 +86,7 @@ class NodeLoop(asyncio.BaseEventLoop):
             self.sim.schedule(when - self._offset_s, timer)
         return timer
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
         callback: Callable[[*Ts], object],
@@ -106,7 +103,7 @@ class NodeLoop(asyncio.BaseEventLoop):
         """Return a future of this loop."""
         return asyncio.Future(loop=self)
 
-    def create_task(
+    def create_task[T](
         self,
         coro: Coroutine[Any, Any, T] | Generator[Any, None, T],
         *,
@@ -143,7 +140,7 @@ class NodeLoop(asyncio.BaseEventLoop):
         """Return whether the node is dead."""
         return self.dead
 
-    def run_in_executor(
+    def run_in_executor[T, *Ts](
         self, executor: Executor | None, func: Callable[[*Ts], T], *args: *Ts
     ) -> asyncio.Future[T]:
         """Refuse: a thread of one's own would be outside of the simulation."""
@@ -154,7 +151,7 @@ class NodeLoop(asyncio.BaseEventLoop):
 
     # -- what the simulation does to a process
 
-    def run_inside(self, action: Callable[[], T]) -> T:
+    def run_inside[T](self, action: Callable[[], T]) -> T:
         """Call ``action`` at once, as a callback of this node would be."""
         return self.sim.run_as(self, action)
 

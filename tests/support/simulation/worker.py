@@ -9,11 +9,9 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.simulation.node_loop import NodeLoop
-
-T = TypeVar("T")
 
 Latency = Callable[[], float]
 
@@ -40,7 +38,7 @@ class SimWorker:
         """Let no job of the next ``seconds`` be answered before they have passed."""
         self._stalled_until_s = self._loop.time() + seconds
 
-    def submit(
+    def submit[T](
         self,
         job: Callable[[], T],
         done: Callable[[T], None],

@@ -76,7 +76,7 @@ class HanaEmulator:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
 
-    def __enter__(self) -> "HanaEmulator":
+    def __enter__(self) -> HanaEmulator:
         """Listen on a free port of loopback."""
         self._thread.start()
         listening = asyncio.run_coroutine_threadsafe(self._listen(), self._loop)
@@ -120,7 +120,7 @@ class HanaEmulator:
     ) -> None:
         try:
             await Session(self, reader, writer).run()
-        except (OSError, EOFError, asyncio.CancelledError):
+        except OSError, EOFError, asyncio.CancelledError:
             pass  # The client is gone, or a fault was met.
         finally:
             writer.close()
@@ -152,7 +152,9 @@ class Session:
             session, number, length, _, count, _ = wire.PACKET.unpack(head)
             body = await self._reader.readexactly(length)
             segments = wire.read_segments(body, count)
-            answer = b"".join(map(self._answer, segments, range(1, count + 1)))
+            answer = b"".join(
+                map(self._answer, segments, range(1, count + 1), strict=False)
+            )
             if self._database.meets("garbage"):
                 # Zeros: some other bytes end the driver, and the process with it.
                 answer = bytes(len(answer) + 64)

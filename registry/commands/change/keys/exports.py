@@ -56,7 +56,7 @@ def _read_entry(entry: object) -> StoredKey:
     try:
         lines = [] if text is None else str.splitlines(text)
         value = b64decode("".join(lines), validate=True)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ValueError(f"the value of {key} must be base64") from None
     if len(value) > MAX_VALUE_BYTES:
         raise ValueError(f"{key}: {TOO_LARGE}")

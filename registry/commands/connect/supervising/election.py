@@ -66,7 +66,7 @@ class Election:
         self._expires_s = 0.0
         self._last_problem = ""
 
-    async def run(self, locks: "Locks", me: "Registered") -> None:
+    async def run(self, locks: Locks, me: Registered) -> None:
         """Stand until the program ends; then hand over."""
         standing = asyncio.create_task(self._stand(locks, me))
         either: list[asyncio.Future[Any]] = [standing, self._program.ended]
@@ -92,7 +92,7 @@ class Election:
         self._program.terminate()
         await self._program.end(within_s=LEFTOVERS_S)
 
-    async def _stand(self, locks: "Locks", me: "Registered") -> None:
+    async def _stand(self, locks: Locks, me: Registered) -> None:
         while True:
             self._lost.clear()
             self._contender = contender = locks.contender(

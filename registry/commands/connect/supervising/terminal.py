@@ -14,7 +14,7 @@ class Terminal:
         self.was_lent = False
 
     @classmethod
-    def find(cls) -> "Terminal | None":
+    def find(cls) -> Terminal | None:
         """Return None under cron or a service manager."""
         try:
             return cls(os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from registry.commands.arguments.options import F, Seconds
+from registry.commands.arguments.options import Seconds
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
@@ -27,7 +27,9 @@ MIN_TTL_S = 20.0
 _TTL_HELP = "How long the copies stay after this command has exited."
 
 
-def sync_options(default_ttl: str, ttl_help: str = _TTL_HELP) -> Callable[[F], F]:
+def sync_options[F: Callable[..., object]](
+    default_ttl: str, ttl_help: str = _TTL_HELP
+) -> Callable[[F], F]:
     """Add the options that ``start`` takes, except ``once``."""
     options = (
         click.option("--dry-run", is_flag=True, help="Only show what would change."),
@@ -64,7 +66,7 @@ def checked_name(name: str, option: str) -> str:
 
 
 def start(
-    source: "Source",
+    source: Source,
     *,
     url: str,
     output: str,

@@ -7,7 +7,6 @@ import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -43,8 +42,6 @@ from registry.commands.look.states import (
 from registry.wire.machines import Failures, FailureSummary
 from registry.wire.outages import DownService, OutageList, UnknownName
 from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
-
-T = TypeVar("T", DownService, UnknownName, ServiceHealth)
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,7 +207,7 @@ def _slow_lines(state: ServiceHealth) -> list[str]:
     return [text, *(f"  {line}" for line in contact_lines(state))]
 
 
-def _described(
+def _described[T: (DownService, UnknownName, ServiceHealth)](
     found: Sequence[T], count: int, lines_of: Callable[[T], list[str]]
 ) -> tuple[str, ...]:
     lines = [line for one in found[:MAX_DESCRIBED] for line in lines_of(one)]

@@ -40,7 +40,7 @@ class ClientSetup:
     @classmethod
     def of(
         cls, members: Sequence[DevReplica], credentials: Credentials | None
-    ) -> "ClientSetup":
+    ) -> ClientSetup:
         serving = [member for member in members if member.is_reader] or members
         settings = {URL_SETTING: ",".join(member.url for member in serving)}
         if credentials is not None:

@@ -335,7 +335,7 @@ class DevCluster:
         # The two ends of the pipe; the children get only the first.
         self._watched = self._lifeline = -1
 
-    def __enter__(self) -> "DevCluster":
+    def __enter__(self) -> DevCluster:
         self._watched, self._lifeline = os.pipe()
         try:
             for member in self.members:

@@ -247,6 +247,6 @@ def _shorten(line: str) -> str:
             text += f": {str(fields.pop('exception')).strip().splitlines()[-1]}"
         rest = " ".join(f"{key}={value}" for key, value in fields.items())
         line = f"{text} {rest}".rstrip()
-    except (ValueError, KeyError, TypeError, AttributeError, IndexError):
+    except ValueError, KeyError, TypeError, AttributeError, IndexError:
         pass
     return plain(line)[:MAX_LOG_LINE_CHARS]

@@ -10,7 +10,7 @@ import msgspec
 from click.core import ParameterSource
 
 from registry.commands.arguments.login_files import to_copy
-from registry.commands.arguments.options import F, Seconds
+from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import target_options
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.operate.token import in_file, rights
@@ -35,7 +35,7 @@ from registry.support.parsing import scalars
 from registry.wire.tokens import TokenWritten
 
 
-def _expires(default: str) -> Callable[[F], F]:
+def _expires[F: Callable[..., object]](default: str) -> Callable[[F], F]:
     return click.option(
         "--expires",
         "expires_seconds",
@@ -62,7 +62,9 @@ NAME = click.option("--name", required=True, help="As `registry token list` show
 ID = click.option("--id", help="Only this one of the name's entries, as listed.")
 
 
-def _or_in_file(act: Callable[..., object], *takes: str) -> Callable[[F], F]:
+def _or_in_file[F: Callable[..., object]](
+    act: Callable[..., object], *takes: str
+) -> Callable[[F], F]:
     """Add TOKENS_FILE. If it is given, ``act`` runs with the options that it takes."""
 
     def decorate(in_cluster: F) -> F:

@@ -1,11 +1,10 @@
 """The options for a token's rights, in a file and in the cluster."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import click
 
-from registry.commands.arguments.options import F
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note
 from registry.config.parsers import items
@@ -74,7 +73,7 @@ _OPTIONS = (
 )
 
 
-def rights_options(command: F) -> F:
+def rights_options[F: Callable[..., object]](command: F) -> F:
     """Add an option for each field of ``CLEARED``."""
     for option in reversed(_OPTIONS):
         command = option(command)

@@ -1,12 +1,12 @@
 """Prints a new secret. It is stored nowhere, so its loss must never be silent."""
 
 import sys
+from collections.abc import Callable
 from functools import wraps
 from typing import cast
 
 import click
 
-from registry.commands.arguments.options import F
 from registry.commands.failures import CommandFailed, WrongSetting
 
 _PRINTED = f"{__name__}.printed"
@@ -29,7 +29,7 @@ def print_secret(text: str, remedy: str) -> None:
     click.get_current_context().meta[_PRINTED] = True
 
 
-def warns_of_emptied_file(command: F) -> F:
+def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
     """Let each failure say whether the file after `>` has the new secret.
 
     A secret that the cluster has not confirmed is not printed. A running library keeps

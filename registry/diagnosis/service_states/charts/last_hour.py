@@ -318,7 +318,7 @@ class LastHour(Listener):
                     continue
                 counts = version.calls.counts_from(minutes.start)
                 for total, own in zip(sums, counts, strict=True):
-                    total[: len(own)] = map(add, total, own)
+                    total[: len(own)] = map(add, total, own, strict=False)
                 last = rounds.get(label, [])
                 for minute in last_rates:
                     one = version.calls.of(minute)

@@ -35,7 +35,7 @@ class Minutes(msgspec.Struct, gc=False):
     """A ring of minutes, counted from the epoch. ``newest`` is the last with calls."""
 
     newest: int = 0
-    _values: "array[float]" = msgspec.field(default_factory=_EMPTY.__copy__)
+    _values: array[float] = msgspec.field(default_factory=_EMPTY.__copy__)
 
     def add(
         self, counts: VersionCounts, begin_ms: int, end_ms: int, known_ms: int
@@ -73,7 +73,7 @@ class Minutes(msgspec.Struct, gc=False):
         each = zip(BUCKETS, self._values[_HISTOGRAM:], strict=True)
         return percentile_ms({bucket: n for bucket, n in each if n}, 0.95) or 0
 
-    def counts_from(self, minute: int) -> list["array[float]"]:
+    def counts_from(self, minute: int) -> list[array[float]]:
         """Return the calls, errors and given-up calls of each minute up to the newest.
 
         It is much faster than ``of`` for each of them.

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -24,8 +23,6 @@ MAX_NAMES = 10
 # A page ends after the entry that exceeds this size.
 MAX_PAGE_BYTES = 128 * 1024
 _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
-
-T = TypeVar("T")
 
 
 class Concerned(Struct, frozen=True):
@@ -144,7 +141,7 @@ class TokenSurvey:
             row.last_used_at = _time(self._context.catalog.tokens.used_ms.get(row.id))
         return row
 
-    async def _ask(
+    async def _ask[T](
         self, topic: str, question: object, kind: type[T]
     ) -> dict[str, T | None]:
         until_s = self._context.clock.now_s() + ANSWER_S

@@ -61,7 +61,7 @@ class Queries:
                 raise own from None
             request[_HAS_PASSED] = True
 
-    def _barrier(self) -> "asyncio.Future[None]":
+    def _barrier(self) -> asyncio.Future[None]:
         return self._context.barriers.barrier(self._context.keys_deadline_s())
 
     def repeatable(

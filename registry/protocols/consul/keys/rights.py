@@ -90,7 +90,7 @@ def why_stranger(request: Request, context: Context) -> str:
         grant = grant_of(request, context.gate, conventions.authorization(request))
     except TokenRequired:
         return NO_TOKEN
-    except (UnknownToken, KeysMissing):
+    except UnknownToken, KeysMissing:
         return UNKNOWN_TOKEN
     return "" if grant is None or grant.patterns(Right.READ_KEYS) else NO_RIGHTS
 

@@ -25,7 +25,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
     # The index of the service's last change.
     index: int
     # The records of machines that apply to the instance.
-    machines: tuple["ServiceEntry", ...] = ()
+    machines: tuple[ServiceEntry, ...] = ()
 
     @property
     def is_machine(self) -> bool:

@@ -37,7 +37,7 @@ Texts = Iterable[tuple[Place, bytes]]
 class AnswerShape:
     """One kind of answer."""
 
-    items: Callable[["Query", ServiceEntry], list[Item]]
+    items: Callable[[Query, ServiceEntry], list[Item]]
     # Yields the parts of the body.
     layout: Callable[[Texts], Iterator[bytes]]
     # What ``filter`` can select.

@@ -233,7 +233,7 @@ class Document:
         value = self.get(key)
         return _object(value, self.name(key)) if value else {}
 
-    def child(self, key: str) -> "Document":
+    def child(self, key: str) -> Document:
         """Return an object; an empty one if it is absent."""
         if _FOLDED[key] not in self._values:
             return _EMPTY
@@ -243,7 +243,7 @@ class Document:
             self._children[key] = [child]
         return self._children[key][0]
 
-    def children(self, key: str, max_items: int) -> list["Document"]:
+    def children(self, key: str, max_items: int) -> list[Document]:
         """Return a list of objects."""
         if _FOLDED[key] not in self._values:
             return []

@@ -63,7 +63,7 @@ async def _add_to_node(
         await service_writes.try_to_register(
             writer, service, keeps_checks=True, must_be_new=True
         )
-    except (RegistrationChanged, ServiceIdTaken):
+    except RegistrationChanged, ServiceIdTaken:
         return False
     if writer.catalog.registration(record.service_id) is not record:
         await node_writes.register(writer, entry, ())  # This replica was behind.

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from registry.discovery.machines.records import is_maintenance
 from registry.errors import NotPermitted, Overloaded
@@ -21,8 +20,6 @@ MAX_OF_A_NODE = 1_000
 # Beyond so many records, a service's node gets none. Some registrators name a new node
 # for each pod and never deregister it, which must not fill the catalog.
 MAX_DESCRIBED_NODES = 100_000
-
-T = TypeVar("T")
 
 
 async def register(
@@ -133,7 +130,7 @@ async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
         )
 
 
-async def for_each(
+async def for_each[T](
     found: Sequence[T],
     write: Callable[[T], Awaitable[None]],
     done: str,

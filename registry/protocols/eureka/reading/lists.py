@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
 from operator import attrgetter
-from typing import TypeVar
 
 from registry.protocols.eureka.reading.entries import Address, Identity, Mirrored
 from registry.protocols.eureka.reading.mirror import State
@@ -18,8 +17,7 @@ from registry.state.catalog.indexes import stands_for
 # The instances to handle between two yields.
 STEP = 50
 
-T = TypeVar("T")
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 MayRead = Callable[[str], bool]
 ByApp = dict[str, list[Mirrored]]
 
@@ -163,7 +161,7 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     return ApplicationList(state.version, hashcode, applications)
 
 
-def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
+def parts[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
     """Return the items in parts, of which the slowest is rendered in 3 ms."""
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 

@@ -105,7 +105,7 @@ class _Object:
         ]
         warn_of_unknown("fields", unknown, self._warn)
 
-    def child(self, key: str) -> "_Object":
+    def child(self, key: str) -> _Object:
         return _Object(self.get(key), self._warn, self._prefix + key)
 
     def text(self, key: str, max_length: int = MAX_TEXT_LENGTH) -> str:

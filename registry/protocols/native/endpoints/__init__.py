@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from types import GenericAlias
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from registry.discovery.copies.linked import refuse_copy
 from registry.http.access.rules import Rule
@@ -16,8 +16,6 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.messages import parameters
 from registry.protocols.native.problems import Problems
 from registry.wire.fields import Schema, Table
-
-Method = TypeVar("Method")
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -61,7 +59,7 @@ class Endpoint:
     # If set, the document lists the route after this operation, not with its own group.
     after: str = ""
 
-    def __call__(self, handler: Method) -> Method:
+    def __call__[Method](self, handler: Method) -> Method:
         vars(handler).setdefault("endpoints", []).insert(0, self)
         return handler
 

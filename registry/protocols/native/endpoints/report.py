@@ -164,7 +164,7 @@ def _single(line: bytes) -> Report | None:
         if not isinstance(document, dict) or not document.keys() <= report_rules.FIELDS:
             return None  # Also for other spellings, which may cause warnings.
         return report_rules.report("", document)
-    except (orjson.JSONDecodeError, InvalidField):
+    except orjson.JSONDecodeError, InvalidField:
         return None
 
 

@@ -188,7 +188,7 @@ class RouteApi(Endpoints):
             if picked.failover_from:
                 note(self._context.lookups, request, FOUND + PICK, name)
                 name = picked.service
-        except (NoAvailableInstance, UnknownService):
+        except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
             # The state judges the routes by itself, and a retry has had an instance.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:

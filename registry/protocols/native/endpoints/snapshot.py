@@ -77,7 +77,7 @@ class _Moment:
     at_s: float
 
     @classmethod
-    def now(cls, clock: Clock) -> "_Moment":
+    def now(cls, clock: Clock) -> _Moment:
         return cls(clock.wall_ms() / 1000, clock.now_s())
 
     def seen(self, clock: Clock) -> float:

@@ -5,7 +5,7 @@ blanks at the end of the path, and options in another spelling.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
@@ -18,8 +18,6 @@ from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import warn
 from registry.protocols.native.hints.known_options import ALL
 from registry.protocols.native.hints.wrong_paths import WITHOUT_CONTENDER
-
-AnyRequest = TypeVar("AnyRequest", bound=web.BaseRequest)
 
 # The page's links are relative, so it must have only one address.
 _PAGE = "/docs/"
@@ -40,7 +38,7 @@ class _Respelled(NamedTuple):
 _RESPELLED = web.RequestKey("respelled", dict[str, _Respelled])
 
 
-def corrected(request: AnyRequest) -> AnyRequest:
+def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
     """Return the request as it was meant, before anything has used it."""
     url = request.rel_url
     path = url.raw_path

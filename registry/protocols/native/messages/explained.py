@@ -4,7 +4,7 @@ Only these forms have the bodies of failed checks. Lists and events never do.
 """
 
 from collections.abc import Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
@@ -28,8 +28,6 @@ from registry.wire.times import time_of
 # How many of its instances the answer about one machine has.
 MAX_ON_MACHINE = 1_000
 
-E = TypeVar("E", bound=Explained)
-
 
 def registered_as(service_id: str, why: Why) -> Instance | None:
     """Return an instance with the fields of the registration that has this id.
@@ -50,7 +48,9 @@ def registered_as(service_id: str, why: Why) -> Instance | None:
     )
 
 
-def explained(kind: type[E], instance: Instance, why: Why, **more: Any) -> E:
+def explained[E: Explained](
+    kind: type[E], instance: Instance, why: Why, **more: Any
+) -> E:
     """Describe a registration. ``more`` has the fields that ``kind`` adds."""
     r = instance.registration
     at_address = why.catalog.count_at(key_of(r))

@@ -46,7 +46,7 @@ def _cursor(value: object, field: str, _: object) -> Cursor:
     try:
         packed = urlsafe_b64decode(_CURSOR.check(value, field, None))
         return msgspec.json.decode(packed, type=Cursor)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         raise invalid(field, "must be the `cursor` of an answer") from None
 
 

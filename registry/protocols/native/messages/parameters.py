@@ -29,7 +29,6 @@ from registry.wire.fields import (
     SERVICE_ID,
     Field,
     Kind,
-    Value,
     invalid,
     matching,
     one_of,
@@ -47,11 +46,11 @@ IGNORED = "it was ignored"
 NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
 
-class Header(Field[Value]):
+class Header[Value](Field[Value]):
     """A header of a request. Its handler reads it."""
 
 
-class InPath(Field[Value]):
+class InPath[Value](Field[Value]):
     """A part of a path, under its name in the path's template."""
 
     def read(self, request: Request) -> Value:
@@ -60,7 +59,7 @@ class InPath(Field[Value]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Option(Field[Value]):
+class Option[Value](Field[Value]):
     """An option in a query. The type in its schema says how it is written.
 
     boolean   ``name=false``, or just ``name`` for true

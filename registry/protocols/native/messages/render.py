@@ -61,7 +61,7 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
         )
     if registration.checks:
         fields["checks"] = list(
-            map(check_fields, registration.checks, instance.results)
+            map(check_fields, registration.checks, instance.results, strict=False)
         )
     fields["registered_at"] = time_of(registration.registered_at_ms)
     fields["generation"] = registration.generation

@@ -259,7 +259,7 @@ def success(line: bytes) -> Success | None:
     """
     try:
         sent = _decode_success(line)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
     return sent if sent.instance.isprintable() and " " not in sent.instance else None
 
@@ -302,7 +302,7 @@ def successes(body: bytes, content_type: str) -> list[Report]:
         return []
     try:
         sent = _decode_calm(body)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return []
     return [
         Report(

@@ -57,7 +57,7 @@ class AccessLogs(OpenStreams["LogStream"]):
         self.pending_bytes = 0
         self._warned: set[tuple[str, str]] = set()
 
-    def _new(self, call: Call, wire: Wire) -> "LogStream":
+    def _new(self, call: Call, wire: Wire) -> LogStream:
         return LogStream(self._shared, self, call, wire, self._claim)
 
     def drop(self, count: int, reason: str, caller: str, **details: str) -> None:

@@ -18,16 +18,15 @@ gRPC has no wildcard: it asks for the clusters of its routes. See ``transitions`
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Generic
 
-from registry.protocols.xds.grpc.subscription import R, Response, Subscription
+from registry.protocols.xds.grpc.subscription import Response, Subscription, Versioned
 from registry.protocols.xds.resources import ResourceType
 from registry.protocols.xds.subsets import is_subset
 
 _ROOTS = (ResourceType.CLUSTER, ResourceType.LISTENER)
 
 
-class Conversation(Generic[R]):
+class Conversation[R: Versioned]:
     def __init__(self, *, is_delta: bool) -> None:
         self._is_delta = is_delta
         self.subscriptions: dict[ResourceType, Subscription[R]] = {}

@@ -184,7 +184,7 @@ class Access:
         self._until_s = 0.0
 
     @classmethod
-    async def admitted(cls, shared: Shared, call: Call, node: Any) -> "Access":
+    async def admitted(cls, shared: Shared, call: Call, node: Any) -> Access:
         """Admit a stream by its first message. Raises RegistryError."""
         token = node.metadata.fields.get("token")
         authorization = call.authorization or (token and token.string_value) or ""

@@ -4,7 +4,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from registry.errors import (
     BodyTimeout,
@@ -33,10 +33,7 @@ class Served(Protocol):
     def check(self, now_s: float) -> None: ...
 
 
-S = TypeVar("S", bound=Served)
-
-
-class OpenStreams(ABC, Generic[S]):
+class OpenStreams[S: Served](ABC):
     """The streams of one kind."""
 
     def __init__(self, shared: Shared, max_streams: int) -> None:

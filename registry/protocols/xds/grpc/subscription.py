@@ -15,7 +15,7 @@ The rules are those of Envoy's "xDS REST and gRPC protocol", in both variants.
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 WILDCARD = "*"
 
@@ -28,11 +28,8 @@ class Versioned(Protocol):
     def clusters(self) -> frozenset[str]: ...
 
 
-R = TypeVar("R", bound=Versioned)
-
-
 @dataclass(frozen=True, slots=True)
-class Response(Generic[R]):
+class Response[R: Versioned]:
     nonce: str
     # By name.
     resources: Mapping[str, R]
@@ -42,7 +39,7 @@ class Response(Generic[R]):
     changed: list[str]
 
 
-class Subscription(Generic[R]):
+class Subscription[R: Versioned]:
     """Learn all stale names before ``respond``: what is left out counts as gone."""
 
     def __init__(self, *, is_delta: bool, is_root: bool) -> None:

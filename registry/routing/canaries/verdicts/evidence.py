@@ -55,7 +55,7 @@ class Evidence(NamedTuple):
     # How many of all bad calls would fall on a version that is just tolerated.
     expected: float = 0.0
 
-    def plus(self, other: "Evidence") -> "Evidence":
+    def plus(self, other: Evidence) -> Evidence:
         """Return the evidence of both."""
         return Evidence(*[a + b for a, b in zip(self, other, strict=True)])
 
@@ -71,7 +71,7 @@ class Evidence(NamedTuple):
 
     def scaled(
         self, own: tuple[float, float] = (1, 1), others: tuple[float, float] = (1, 1)
-    ) -> "Evidence":
+    ) -> Evidence:
         """Keep such parts of each side's calls and bad calls; see ``kept_parts``."""
         if not (own[0] and others[0]):
             return NO_EVIDENCE

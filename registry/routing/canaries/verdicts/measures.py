@@ -68,7 +68,7 @@ class Totals(TryCounts):
     squares: float = 0.0
     without_status: int = 0
 
-    def add(self, other: "Totals") -> None:
+    def add(self, other: Totals) -> None:
         """Add more calls."""
         add_kinds(self, other)
         add_latencies(self.latencies, other.latencies)

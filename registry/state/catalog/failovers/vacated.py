@@ -13,11 +13,11 @@ keyed by id, and end after a day even if the outage goes on.
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
+from sys import intern
 
 from registry.model import ServiceName
 from registry.state.catalog.commands import Key
 from registry.state.catalog.groups import Groups
-from sys import intern
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 

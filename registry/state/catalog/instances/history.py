@@ -13,10 +13,10 @@ from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from heapq import merge, nlargest
 from itertools import islice
 from operator import itemgetter
+from sys import intern
 
 from registry.model import MARK, ServiceId, ServiceName, Transition
 from registry.state.catalog.commands import Key
-from sys import intern
 from registry.state.catalog.interning import share_transition
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.records import Lease, When

@@ -27,7 +27,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from math import inf
-from typing import TypeVar
+from sys import intern
 
 import msgspec
 
@@ -39,14 +39,12 @@ from registry.model import (
     ServiceName,
 )
 from registry.state.catalog.groups import Groups
-from sys import intern
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 from registry.support.names.prefix_patterns import matches, prefix_of
 from registry.support.names.remote_names import is_remote, plain_name
 
-K = TypeVar("K")
 # A claim records that a service uses a name that other services could also be found
 # under. It consists of the service's name, and either a tag in lower case (for the DNS
 # name TAG.SERVICE) or one of the markers SPELLING, WHOLE and WITH_PORT. SPELLING stands
@@ -357,7 +355,7 @@ class NameClaims(Store):
         return [claim for claims in found for claim in claims if claim[0] != name]
 
 
-def _count_down(counter: Counter[K], key: K) -> None:
+def _count_down[K](counter: Counter[K], key: K) -> None:
     counter[key] -= 1
     if not counter[key]:
         del counter[key]

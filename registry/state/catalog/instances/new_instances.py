@@ -11,6 +11,7 @@ to that handler, and so is one that a store affects: see ``Store.concerns``.
 """
 
 from itertools import compress
+from sys import intern
 
 import msgspec
 
@@ -29,7 +30,6 @@ from registry.state.catalog import outcomes
 from registry.state.catalog.causes.cause_texts import REGISTERED
 from registry.state.catalog.commands import SCHEMA, UNUSED_ID, Key
 from registry.state.catalog.instances.named_checks import shown_status
-from sys import intern
 from registry.state.catalog.interning import (
     decoded_metadata,
     shared_check,
@@ -133,7 +133,7 @@ def register_new(
         try:
             sent = _decode(command)
             metadata = decoded_metadata(bytes(sent.metadata))
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             break
         service_id, service = sent.service_id, services.get(sent.name)
         if service is None:

@@ -9,6 +9,7 @@ The leader ends tombstones by age (``Forget``), since only its clock is monotoni
 from collections import OrderedDict
 from collections.abc import Container, Iterator
 from itertools import islice, takewhile
+from sys import intern
 
 import msgspec
 from msgspec.structs import replace
@@ -18,7 +19,6 @@ from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.causes.cause_texts import EXPIRED
 from registry.state.catalog.indexes import STANDS_FOR, Substitutes, stands_for
 from registry.state.catalog.instances.footprint import Footprint
-from sys import intern
 from registry.state.catalog.interning import share
 from registry.state.catalog.limits import Limits
 from registry.state.catalog.records import POSITION_BITS, Lease, When

@@ -36,7 +36,7 @@ def labels_for(routes: Iterable[Route]) -> Callable[[Registration], Hashable]:
 
     def labels_of(r: Registration) -> Hashable:
         # Include the type: in Python 1 equals True, but in a subset they differ.
-        named = pairs and tuple(
+        named: object = pairs and tuple(
             (p, type(p[1])) for p in r.metadata.items() if p in pairs
         )
         return r.version, r.zone, tags and tags.intersection(r.tags), named

@@ -6,13 +6,13 @@ Each store declares its own sections. Their order is a stored format: first thos
 
 from collections.abc import Iterator
 from functools import partial
+from sys import intern
 
 from registry.model import Drain, ServiceId, ServiceName
 from registry.state.catalog.failovers import failing_over
 from registry.state.catalog.failovers.failovers import StoredFailover
 from registry.state.catalog.instances.elections import Election
 from registry.state.catalog.instances.tombstones import schema_of_registration
-from sys import intern
 from registry.state.catalog.interning import share_lease
 from registry.state.catalog.records import Lease, SeparateSlot, Slot, is_machine, key_of
 from registry.state.catalog.rules import SchemaOf

@@ -6,7 +6,7 @@ seen. So the rules for permissions and rotations are not part of the log.
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import msgspec
 
@@ -44,8 +44,6 @@ HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
 # ``used_ms`` has room for this many times ``limits.tokens`` entries. That covers the
 # cluster's tokens, those of the tokens file, and removed ones.
 USES_PER_TOKEN = 3
-
-V = TypeVar("V")
 
 
 class Holder(msgspec.Struct, frozen=True, array_like=True):
@@ -189,7 +187,7 @@ def _size_bytes(tokens: tuple[StoredToken, ...]) -> int:
     return sum([len(msgspec.msgpack.encode(one)) for one in tokens])
 
 
-def _put(entries: OrderedDict[str, V], key: str, value: V, most: int) -> None:
+def _put[V](entries: OrderedDict[str, V], key: str, value: V, most: int) -> None:
     entries[key] = value
     entries.move_to_end(key)
     if len(entries) > most:

@@ -77,7 +77,7 @@ async def test_library_and_replica_pick_the_same_instance(seed):
             }
             try:
                 pick = await at.client.route("shop", **options)
-            except (NoInstance, UnknownService):
+            except NoInstance, UnknownService:
                 with pytest.raises(NoInstance):
                     view.pick(**options)
                 continue

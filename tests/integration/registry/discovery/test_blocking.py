@@ -7,7 +7,7 @@ import pytest
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 
 
-def _asking(harness: Harness, path: str, **headers: str) -> "asyncio.Task[Answer]":
+def _asking(harness: Harness, path: str, **headers: str) -> asyncio.Task[Answer]:
     return asyncio.create_task(harness.get(path, headers))
 
 

@@ -74,7 +74,7 @@ def _picks(stage: Stage, call: Call, **options) -> Callable[[], list[str]]:
     def pick() -> list[str]:
         try:
             picked = stage.east.context.picker.pick(request)
-        except (NoAvailableInstance, UnknownService):
+        except NoAvailableInstance, UnknownService:
             return [""]
         return [_id(one.registration) for one in (picked.instance, *picked.alternates)]
 

@@ -26,7 +26,7 @@ async def use_keys(scene: Scene) -> None:
             )
         except aiohttp.ClientConnectorError:
             return None
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return Response(0)
         return Response(answer.status, answer.index, answer.body)
 

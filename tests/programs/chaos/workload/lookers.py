@@ -57,6 +57,6 @@ async def _get(client: Client, replica: str, path: str) -> bytes | None:
     url = client.scene.bed.url(replica) + path
     try:
         answer = await exchange(client.scene.session, "GET", url, deadline_s=READ_S)
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         return None
     return answer.body if answer.status == 200 else None

@@ -61,7 +61,7 @@ class Model:
     commit_index: int = 0
     floor: int = 0
 
-    def after(self, *records: Record) -> "Model":
+    def after(self, *records: Record) -> Model:
         """Return the model with ``records`` written."""
         model = self
         for record in records:

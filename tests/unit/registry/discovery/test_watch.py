@@ -22,7 +22,7 @@ class Watched(UseCases):
 
     def waiting(
         self, name: str | None, index: int, wait_s: float = 60.0
-    ) -> "asyncio.Task[bool]":
+    ) -> asyncio.Task[bool]:
         """Start to wait for a service."""
         return asyncio.create_task(
             self.watch.wait(name, index, deadline_s=self.now_s + wait_s)

@@ -124,7 +124,9 @@ def has_all_of(found, sent):
     if isinstance(sent, dict):
         return all(has_all_of(found[name], value) for name, value in sent.items())
     if isinstance(sent, list):
-        return len(found) == len(sent) and all(map(has_all_of, found, sent))
+        return len(found) == len(sent) and all(
+            map(has_all_of, found, sent, strict=True)
+        )
     return found == sent
 
 

@@ -41,7 +41,7 @@ class Keyboard:
             if not select.select([self._descriptor], [], [], timeout_s)[0]:
                 return ""
             typed = os.read(self._descriptor, _MAX_READ_BYTES).decode(errors="replace")
-        except (OSError, termios.error):
+        except OSError, termios.error:
             typed = ""
         self._has_ended = not typed
         known = "".join(key for key in typed if key in self._keys)

@@ -57,7 +57,7 @@ async def _succeeds(services: ServiceSession, url: str) -> bool:
         async with services.get(url) as response:
             await response.read()
             return response.ok
-    except (RegistryError, aiohttp.ClientError, OSError):
+    except RegistryError, aiohttp.ClientError, OSError:
         return False
 
 

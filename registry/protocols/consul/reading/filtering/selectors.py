@@ -5,10 +5,9 @@ map. Fields that our documents lack, such as ``Kind``, have their type's empty v
 """
 
 from collections.abc import Mapping
-from typing import TypeAlias
 
-Shape: TypeAlias = "type | list[Shape] | Mapping[str, Shape]"
-Fields: TypeAlias = Mapping[str, Shape]
+type Shape = type | list[Shape] | Mapping[str, Shape]
+type Fields = Mapping[str, Shape]
 
 ANY_KEY = "*"
 

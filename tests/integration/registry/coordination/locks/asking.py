@@ -52,7 +52,7 @@ async def fill(api: Harness, names: list[str]) -> None:
 
 async def waiting(
     api: Harness, path: str, by: Headers = None, *, index: int = 0, more: str = ""
-) -> "asyncio.Task[Answer]":
+) -> asyncio.Task[Answer]:
     """Start a blocking read, and return when the replica holds it."""
     watchers, index = api.context.watchers, index or api.consensus.index
     before = watchers.count

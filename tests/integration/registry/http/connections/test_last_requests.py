@@ -310,7 +310,7 @@ def _connected(port: int, trust: ssl.SSLContext) -> ssl.SSLSocket:
     return client
 
 
-async def _write_in_progress(harness: Harness, client: Kept) -> "asyncio.Task[Answer]":
+async def _write_in_progress(harness: Harness, client: Kept) -> asyncio.Task[Answer]:
     harness.consensus.hold()
     writing = asyncio.create_task(client.ask(register()))
     while not harness.consensus.proposed:

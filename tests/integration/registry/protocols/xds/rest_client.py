@@ -46,7 +46,7 @@ class Envoy:
 
     async def watching(
         self, kind: str, *names: str, count: int = 1
-    ) -> "asyncio.Task[Answer]":
+    ) -> asyncio.Task[Answer]:
         """Return a held request once the replica holds ``count`` in all."""
         version = await self.version(kind, *names)
         asking = self.ask(kind, *names, ms=60_000, version_info=version)

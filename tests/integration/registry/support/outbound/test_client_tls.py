@@ -37,7 +37,7 @@ from tests.support.strict_tls import strict_by_default
 
 
 class Refusing(BaseHTTPRequestHandler):
-    server: "Site"
+    server: Site
 
     def do_GET(self) -> None:
         self.server.requests += 1

@@ -22,7 +22,7 @@ def _batcher(world: World) -> HeartbeatBatcher:
 
 def _beat(
     world: World, batcher: HeartbeatBatcher, port: int, *, within_s: float = 5.0
-) -> "asyncio.Task[tuple[int, Code]]":
+) -> asyncio.Task[tuple[int, Code]]:
     deadline_s = world.clock.now_s() + within_s
     beat = batcher.renew(ServiceId(f"id-{port}"), deadline_s=deadline_s)
 

@@ -28,7 +28,7 @@ class Crowd:
     def _count(self) -> None:
         self.counted += 1
 
-    def come(self, *numbers: int) -> list["asyncio.Task[None]"]:
+    def come(self, *numbers: int) -> list[asyncio.Task[None]]:
         return [asyncio.create_task(self._enter(number)) for number in numbers]
 
     async def _enter(self, number: int) -> None:

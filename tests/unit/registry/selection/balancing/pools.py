@@ -25,7 +25,7 @@ def named(count: int, first: int = 0) -> list[str]:
 def pool_of(weights: Sequence[float], first: int = 0) -> Pool:
     """Return a pool of candidates with these weights."""
     ids = named(len(weights), first)
-    return Pool(map(Candidate, ids, weights))
+    return Pool(map(Candidate, ids, weights, strict=False))
 
 
 def alike(*ids: str) -> Pool:

@@ -298,7 +298,7 @@ async def test_the_audit_log_names_keys_but_no_value(plain: bool) -> None:
     assert b"pay/card" not in refusals
 
 
-async def held_query(api: Harness, by: Headers, path: str) -> "asyncio.Task[Answer]":
+async def held_query(api: Harness, by: Headers, path: str) -> asyncio.Task[Answer]:
     index = (await api.get(path, by)).headers["X-Consul-Index"]
     query = asyncio.create_task(api.get(f"{path}&index={index}", by))
     await until(lambda: api.context.watchers.count == 1)

@@ -47,7 +47,7 @@ class Reader:
             "agent/service/register", {"Name": "web", "Port": 80} | body | more
         )
 
-    async def watching(self, path: str, count: int = 1) -> "asyncio.Task[Answer]":
+    async def watching(self, path: str, count: int = 1) -> asyncio.Task[Answer]:
         """Return a blocking query once the replica holds ``count`` in all."""
         separator = "&" if "?" in path else "?"
         index = await self.index(path)
