@@ -43,7 +43,9 @@ class Signer:
             "padding": "x" * 2_600,
         } | changes
         given = {name: value for name, value in claims.items() if value is not None}
-        return jwt.encode(given, self._key, "ES256", {"kid": self.jwk["kid"]})
+        return jwt.encode(
+            given, jwt.Key.load(self._key, "ES256"), headers={"kid": self.jwk["kid"]}
+        )
 
 
 CLUSTER = Signer()

@@ -136,7 +136,9 @@ def test_clients_go_on_with_a_renewed_token(
         # The API server makes no token for less than ten minutes.
         parts = jwt.decode_complete(renewed, options={"verify_signature": False})
         claims = parts["payload"] | {"exp": int(time.time()) + SHORT_LIFE_S}
-        first = jwt.encode(claims, api.signing_key, "RS256", parts["header"])
+        first = jwt.encode(
+            claims, jwt.Key.load(api.signing_key, "RS256"), headers=parts["header"]
+        )
         file.write_text(first)
         settings = {
             "SERVICE_REGISTRY_URL": replica.url,

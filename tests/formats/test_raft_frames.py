@@ -89,8 +89,8 @@ def test_messages_are_sent_as_released_versions_send_them() -> None:
     samples = json.loads(SAMPLES.read_text())
     del samples["Hello"], samples["FullHello"], samples["ComparingHello"]
     del samples["TellingHello"], samples["AnsweringHello"], samples["ReadingHello"]
-    # Earlier versions pass over `is_near`, `access_digest` and `is_overloaded`.
-    samples["Condition"] = samples["Condition"].replace("9413", "9713", 1) + "c2a0c2"
+    # Earlier versions pass over the four fields from `is_near` on.
+    samples["Condition"] = samples["Condition"].replace("9413", "9813", 1) + "c2a0c290"
 
     assert frames() == samples
 

@@ -332,7 +332,7 @@ def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
     try:
         jwt.decode(
             token,
-            key.jwk.key,
+            key.jwk,
             algorithms=key.algorithms,
             audience=audience,
             leeway=CLOCK_SKEW_S,

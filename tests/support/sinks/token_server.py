@@ -88,7 +88,9 @@ class TokenServer(ThreadingHTTPServer):
             "ext_attr": {"enhancer": "XSUAA"},
             "exp": int(time.time()) + 1 + self.lifetime_s,
         }
-        return jwt.encode(claims, self.signing_key, "RS256", {"kid": KEY_ID})
+        return jwt.encode(
+            claims, jwt.Key.load(self.signing_key, "RS256"), headers={"kid": KEY_ID}
+        )
 
 
 class _Handler(BaseHTTPRequestHandler):

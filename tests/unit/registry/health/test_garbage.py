@@ -5,11 +5,20 @@ import gc
 import sys
 
 from registry.health import monitor
+from registry.health.running_check import RunningCheck
 from registry.model import Check
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import World
 
 CHECKS = 300
+
+
+def tracked():
+    """Leave out the scheduler's buckets, whose number its ticks bound."""
+    return sum(
+        not (type(one) is dict and isinstance(next(iter(one), None), RunningCheck))
+        for one in gc.get_objects()
+    )
 
 
 @virtually
@@ -24,12 +33,12 @@ async def test_collector_visits_no_check_and_need_not_free_any(monkeypatch):
     users = sys.getrefcount(stored)
     for _ in range(3):
         gc.collect()
-        before = len(gc.get_objects())
+        before = tracked()
         async with world.leading():
             await asyncio.sleep(1.0)
             assert sys.getrefcount(stored) >= users + CHECKS
             gc.collect()
-            assert len(gc.get_objects()) - before < CHECKS
+            assert tracked() - before < CHECKS
             gc.disable()  # As after a freeze, no cycle is collected.
         await asyncio.sleep(0.1)
         left = sys.getrefcount(stored)

@@ -50,7 +50,7 @@ def test_only_the_issuers_signature_counts():
     for token, said in (
         (Signer().token(), "signature"),
         (jwt.encode(claims, None, "none"), "header alg"),
-        (jwt.encode(claims, "s" * 32, "HS256"), "header alg"),
+        (jwt.encode(claims, jwt.Key.load("s" * 32, "HS256")), "header alg"),
         ("eyJ.\udcff.", "damaged"),
     ):
         with pytest.raises(UnknownToken, match=said):
@@ -180,7 +180,7 @@ def test_rsa_key_takes_other_algorithms_only_if_it_names_none():
     key = rsa.generate_private_key(65537, 2048)
     public = RSAAlgorithm.to_jwk(key.public_key(), as_dict=True)
     claims = jwt.decode(CLUSTER.token(padding=""), options={"verify_signature": False})
-    token = jwt.encode(claims, key, "PS256")
+    token = jwt.encode(claims, jwt.Key.load(key, "PS256"))
     assert admit(trusting(kubernetes=Mock(jwk=public)), token).name == "shop/web"
     with pytest.raises(UnknownToken, match="alg"):
         admit(trusting(kubernetes=Mock(jwk=public | {"alg": "RS256"})), token)
