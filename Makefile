@@ -212,7 +212,7 @@ $(CLIENTS)/spring/.installed: $(PROGRAMS)/spring/pom.xml docs/examples/Shop.java
 	$(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
 	  MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" \
 	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
-	  javac -proc:none -classpath 'lib/*' -d classes Shop.java) && touch $@
+	  javac --release 25 -proc:none -classpath 'lib/*' -d classes Shop.java) && touch $@
 
 # The programs of Eureka and xDS. Each file adds to CLIENT_NAMES.
 include $(wildcard $(PROGRAMS)/*/install.mk)

@@ -58,7 +58,7 @@ class Application:
 
     def _has_started(self) -> bool:
         self.program.assert_running()
-        return b"Started Settings" in self.program.log.read_bytes()
+        return b"Settings is ready" in self.program.log.read_bytes()
 
     def get(self, path: str) -> str:
         return ask(f"http://{LOOPBACK}:{self.port}", path).body.decode()

@@ -40,5 +40,7 @@ public class Settings {
 
     public static void main(String[] arguments) {
         SpringApplication.run(Settings.class, arguments);
+        // Spring logs "Started" a little earlier, and ignores a change that it sees in between.
+        IO.println("Settings is ready");
     }
 }

@@ -20,4 +20,4 @@ $(CLIENTS)/consul-template/.installed:
 $(CLIENTS)/spring-config/.installed: $(CONFIGURATION)/pom.xml $(CONFIGURATION)/Settings.java | $(CLIENTS)/eureka-server/.installed
 	@$(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
 	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
-	  javac -proc:none -classpath 'lib/*' -d classes Settings.java) && touch $@
+	  javac --release 25 -proc:none -classpath 'lib/*' -d classes Settings.java) && touch $@

@@ -5,7 +5,7 @@ CLIENT_NAMES += eureka-spring eureka-server eureka-node eureka-python
 EUREKA_MAVEN = $(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
   MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" \
   mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
-  javac -proc:none -classpath 'lib/*' -d classes *.java) && touch $@
+  javac --release 25 -proc:none -classpath 'lib/*' -d classes *.java) && touch $@
 
 # One Maven after the other: they share most downloads, and do not lock their repository.
 $(CLIENTS)/eureka-spring/.installed: $(EUREKA)/spring/pom.xml docs/examples/Shop.java | $(CLIENTS)/spring/.installed
