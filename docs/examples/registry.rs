@@ -1,14 +1,14 @@
 //! A client of the service registry. Copy this file to `src/registry.rs`.
 //! The manual's page "Rust with actix-web" has the crates, the settings and a `main`.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use reqwest::{redirect, Certificate, Client, Method, StatusCode};
+use reqwest::{Certificate, Client, Method, StatusCode, redirect};
 use serde::Deserialize;
-use serde_json::{json, Value};
-use tokio::signal::unix::{signal, SignalKind};
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 const TTL: Duration = Duration::from_secs(20);
