@@ -17,4 +17,4 @@ $(CLIENTS)/languages-rust/.installed: $(wildcard $(PROGRAMS)/languages/Cargo.*) 
 $(CLIENTS)/dotnet/.installed:
 	@$(call INSTALL_WITH,micromamba); \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge \
-	  dotnet-sdk=10.0.100 && touch $@
+	  dotnet-sdk=10.0.401 && touch $@
