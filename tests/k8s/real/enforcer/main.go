@@ -1,7 +1,6 @@
 // Enforces network policies on one node of the tests' Kubernetes.
 //
 // It runs only the policy controller of kube-router, which rejects packets with iptables.
-// This version of kube-router has known flaws, so use the program for nothing else.
 //
 //	enforcer KUBECONFIG NODE SERVICE_RANGE
 package main
@@ -14,8 +13,10 @@ import (
 	"github.com/cloudnativelabs/kube-router/v2/pkg/controllers/netpol"
 	"github.com/cloudnativelabs/kube-router/v2/pkg/healthcheck"
 	"github.com/cloudnativelabs/kube-router/v2/pkg/options"
+	"github.com/cloudnativelabs/kube-router/v2/pkg/svcip"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/clientcmd"
 )
 
@@ -30,17 +31,26 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// watched implements netpol.Informers.
+type watched struct{ pods, namespaces, policies cache.SharedIndexInformer }
+
+func (w watched) Pods() cache.SharedIndexInformer            { return w.pods }
+func (w watched) Namespaces() cache.SharedIndexInformer      { return w.namespaces }
+func (w watched) NetworkPolicies() cache.SharedIndexInformer { return w.policies }
+
 func main() {
 	client := must(kubernetes.NewForConfig(must(clientcmd.BuildConfigFromFlags("", os.Args[1]))))
 	config := options.NewKubeRouterConfig()
 	config.EnableIPv4 = true
 	config.HostnameOverride = os.Args[2]
-	config.ClusterIPCIDRs = []string{os.Args[3]}
+	ranges := must(svcip.NewValidator(svcip.Config{ClusterIPCIDRs: []string{os.Args[3]}, EnableIPv4: true}))
 
 	factory := informers.NewSharedInformerFactory(client, 0)
-	pods := factory.Core().V1().Pods().Informer()
-	namespaces := factory.Core().V1().Namespaces().Informer()
-	policies := factory.Networking().V1().NetworkPolicies().Informer()
+	objects := watched{
+		pods:       factory.Core().V1().Pods().Informer(),
+		namespaces: factory.Core().V1().Namespaces().Informer(),
+		policies:   factory.Networking().V1().NetworkPolicies().Informer(),
+	}
 	never := make(chan struct{})
 	factory.Start(never)
 	factory.WaitForCacheSync(never)
@@ -48,10 +58,7 @@ func main() {
 	tables, sets, err := netpol.NewIPTablesHandlers(config)
 	check(err)
 	controller := must(netpol.NewNetworkPolicyController(
-		client, config, pods, policies, namespaces, &sync.Mutex{}, tables, sets))
-	must(pods.AddEventHandler(controller.PodEventHandler))
-	must(namespaces.AddEventHandler(controller.NamespaceEventHandler))
-	must(policies.AddEventHandler(controller.NetworkPolicyEventHandler))
+		client, config, objects, &sync.Mutex{}, nil, tables, sets, ranges, nil))
 
 	heartbeats := make(chan *healthcheck.ControllerHeartbeat)
 	var running sync.WaitGroup
