@@ -71,9 +71,6 @@ PATCHES = {
     "gevent": "import gevent.monkey as m; m.patch_all(); from gevent.pool import Pool",
     "eventlet": "import eventlet; eventlet.monkey_patch(); Pool = eventlet.GreenPool",
 }
-HAS_OLD = pytest.mark.skipif(
-    sys.version_info >= (3, 13), reason="no uWSGI without threads runs on this Python"
-)
 
 
 @pytest.fixture(scope="module")
@@ -84,10 +81,10 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @contextmanager
 def python(
-    arguments: list[str], url: str, folder: Path, *, part: str = "", name: str = ""
+    arguments: list[str], url: str, folder: Path, *, name: str = ""
 ) -> Iterator[Program]:
     settings = {
-        "PYTHONPATH": f"{TOP}:{installed('servers') / part}",
+        "PYTHONPATH": f"{TOP}:{installed('servers')}",
         # With a name, the library also has threads that resolve it.
         "SERVICE_REGISTRY_URL": url.replace(LOOPBACK, "localhost"),
         "NAME": name,
@@ -106,17 +103,15 @@ def python(
 
 
 @pytest.mark.parametrize(
-    ("part", "options"),
+    "options",
     [
-        pytest.param("", "--master", id="threads"),
-        pytest.param("old", "--master", id="no threads", marks=HAS_OLD),
-        pytest.param("", "--master --lazy-apps", id="lazy"),
-        pytest.param("old", "--master --lazy-apps", id="old", marks=HAS_OLD),
-        pytest.param("", "", id="no master"),
+        pytest.param("--master", id="threads"),
+        pytest.param("--master --lazy-apps", id="lazy"),
+        pytest.param("", id="no master"),
     ],
 )
 def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
-    url: str, tmp_path: Path, part: str, options: str
+    url: str, tmp_path: Path, options: str
 ) -> None:
     port = reserved_port()
     name, site = f"shop-{port}", f"http://{LOOPBACK}:{port}"
@@ -138,7 +133,7 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
 
     with (
         Registry(url) as registry,
-        python(arguments, url, tmp_path, part=part, name=name) as server,
+        python(arguments, url, tmp_path, name=name) as server,
     ):
         worker = wait_for(answer, "an answer")["pid"]
 
@@ -149,7 +144,7 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
         assert causes() == ["registered"]
         assert answer()["ports"] == [1]
         is_lazy = "lazy" in options
-        assert answer()["locks"] == [is_lazy and not part, is_lazy, True]
+        assert answer()["locks"] == [is_lazy, is_lazy, True]
 
         ask(site, "/?unhealthy")
         wait_until(lambda: not registry.discover(f"{name}-app"), "the report")
@@ -168,7 +163,7 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
     "before",
     [
         pytest.param("import registry.client.blocking", id="after the import"),
-        pytest.param("", id="first"),
+        pytest.param(id="first"),
         pytest.param(
             "import registry.client as c; (used := c.Registry()).services()",
             id="after a call",

@@ -13,12 +13,13 @@ from registry.telemetry.metric_table import (
 from tests.support.pages import TOP
 
 # Labels with few values. Only the first 1,000 services are counted by name.
-# Each limit has at most one filler.
+# Each limit has at most one filler, and a cluster at most 32 read replicas.
 BOUNDED = {
     "cause", "code", "from", "issuer", "kind", "method", "outcome", "owner", "peer",
     "percentile", "policy", "problem", "purpose", "python", "rcode", "reason", "result",
     "route", "runbook", "runbook_url", "schema", "service", "service_name", "state",
     "status", "sync", "task", "to", "type", "verdict", "version", "limit", "filler",
+    "feeder", "read_replica",
 }  # fmt: skip
 
 

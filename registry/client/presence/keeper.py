@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import StrEnum
 from functools import lru_cache
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -76,6 +76,7 @@ PERMANENT_S = 60.0
 LOOK_EVERY = 12
 LOOK_S = 1.0
 
+T_co = TypeVar("T_co", covariant=True)
 
 _log = logging.getLogger("registry.client")
 
@@ -138,7 +139,7 @@ class Registered(Protocol):
         """
 
 
-class Kept[T_co](Registered, Protocol):
+class Kept(Registered, Protocol[T_co]):
     """The result of ``keep_registered``."""
 
     def close(self) -> T_co:

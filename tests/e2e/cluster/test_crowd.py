@@ -38,9 +38,9 @@ class Crowd(Background):
         self._address = LOOPBACK, urlsplit(url).port
 
     def run(self):
-        sent = ssl.MemoryBIO()
+        sent, context = ssl.MemoryBIO(), ssl.create_default_context()
         with suppress(ssl.SSLWantReadError):
-            ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), sent).do_handshake()
+            context.wrap_bio(ssl.MemoryBIO(), sent, False, LOOPBACK).do_handshake()
         hello, waiting = sent.read(), deque()
         while not self.is_over:
             client = socket.create_connection(self._address, 10, ("127.0.0.2", 0))

@@ -158,7 +158,9 @@ def test_forced_breaker_keeps_its_limit_under_a_new_leader(
 def test_new_leader_remembers_earlier_ejections(replicas: ProcessCluster) -> None:
     with shop(replicas.urls, "returned", open_ms=500) as at:
         fail(at)
-        with callers(at.urls, at.name) as three:
+        # It gets the next failures, whose row a fresh success elsewhere would end.
+        survivor = replicas.others(replicas.leader())[0]
+        with callers([survivor.url], at.name) as three:
             wait_returned(at, three)
         before = breaker(at.urls[0], at.name, at.bad.address)
         assert (before["state"], before["ejections"]) == ("closed", 1)
