@@ -110,7 +110,7 @@ def test_first_make_says_what_it_installs_and_the_second_nothing(project: Path) 
     assert second == (0, [])
     assert (after_move, said_after_move[0]) == (
         0,
-        "This folder was moved, or its Python is gone",
+        "This folder was moved, or its Python is gone or too old",
     )
     assert {"one==1.0", "two==1.0"} <= set(installed.split())
 
