@@ -163,7 +163,7 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
     "before",
     [
         pytest.param("import registry.client.blocking", id="after the import"),
-        pytest.param(id="first"),
+        pytest.param("", id="first"),
         pytest.param(
             "import registry.client as c; (used := c.Registry()).services()",
             id="after a call",
