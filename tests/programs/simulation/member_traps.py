@@ -65,13 +65,13 @@ class MemberTraps(Operators):
         """Let one lead by the vote of one that then hears only the former leader."""
         heir = self._named(leaving.pop())
         if leaving:  # of five, for a majority of three is one of four
-            leader.call(lambda replica: _remove(replica, leaving))
+            self._ask_to_remove(leader, leaving)
             await asyncio.sleep(self._conditions.timing.election_min_s)
         if self._is_healed():
             return
         self._judge.say(f"{leader.node_id} removes {heir.node_id}")
         pairs = self._hold_off([leader])
-        leader.call(lambda replica: _remove(replica, [heir.node_id]))
+        self._ask_to_remove(leader, [heir.node_id])
         # The heir misses the leader before the others do.
         self._net.reset(leader.node_id, heir.node_id)
         for _ in range(MOMENTS):
@@ -85,7 +85,7 @@ class MemberTraps(Operators):
         self._mend(pairs)
         pairs = self._hold_off([leader, self._named(voter)])
         for _ in range(MOMENTS // 10):  # until it is answered
-            heir.call(lambda replica: _remove(replica, [leader.node_id]))
+            self._ask_to_remove(heir, [leader.node_id])
             await asyncio.sleep(10 * MOMENT_S)
         self._later(self._random.uniform(3.0, 6.0), self._mend, pairs)
 
@@ -122,6 +122,14 @@ class MemberTraps(Operators):
             await leader.call(lambda replica: _promote(replica, second))
             self._later(1.5 * slowest_s, partial(self._end, leader, power=True))
 
+    def _ask_to_remove(self, node: SimNode, leaving: list[str]) -> None:
+        async def ask(port: ReplicaPort) -> None:
+            # A paused node gets here only when all is healed, and the run wants all in.
+            if not self._is_healed():
+                await _remove(port, leaving)
+
+        node.call(ask)
+
     def _hold_off(self, group: list[SimNode]) -> list[tuple[str, str]]:
         """Cut a group off; return what is to be mended."""
         inside = {node.node_id for node in group}
@@ -152,7 +160,7 @@ class MemberTraps(Operators):
         self._judge.leaving |= {*leaving}
         self._judge.say(f"{leader.node_id} removes {' '.join(leaving)}")
         self._partition(side)
-        leader.call(lambda replica: _remove(replica, leaving))
+        self._ask_to_remove(leader, leaving)
         return True
 
     @staticmethod
