@@ -12,6 +12,7 @@ DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
     "bars-nobody": 14,
+    "remembers-what-it-counted": 382,
     "holds-late-heartbeats": 4,
     "merges-nothing": 5,
     "counts-overloads": 3,
