@@ -297,8 +297,11 @@ class Replica:
         """
         batcher = await self._started(deadline_s)
         index = (await batcher.barrier(deadline_s)).index
-        while awaits_schema(self._running()):
+        # After a restart and an election, that takes one more entry.
+        while not self.glance().caught_up:
             if asyncio.get_running_loop().time() >= deadline_s:
+                if not awaits_schema(self._running()):
+                    raise NoLeader("this replica did not catch up until the deadline")
                 raise MembersUnknown("this new cluster has not agreed on a schema yet")
             await asyncio.sleep(self._config.timing.append_period_s)
         return index
@@ -307,13 +310,14 @@ class Replica:
         """Like ``barrier``, but try Raft's ReadIndex first, which writes no log entry.
 
         ReadIndex does not wait for the commands that are queued in this replica's
-        batcher. If it does not succeed quickly, this falls back to ``barrier``.
+        batcher. If it does not succeed quickly, this falls back to ``barrier``. So does
+        a replica that has not caught up yet.
         """
         await self._started(deadline_s)
         now_s = asyncio.get_running_loop().time()
         until_s = min(deadline_s, now_s + 2 * self._config.timing.append_period_s)
         index = await self.catch_up(deadline_s=until_s)
-        if index is None or awaits_schema(self._running()):
+        if index is None or not self.glance().caught_up:
             return await self.barrier(deadline_s=deadline_s)
         return index
 

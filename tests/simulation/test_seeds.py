@@ -139,3 +139,9 @@ def test_seed_repeats_exactly(expect_no_violation: Simulate) -> None:
 
     assert len(first[0].split()) == 3
     assert first == second
+
+
+def test_a_read_just_after_a_restart_and_an_election_waits_until_caught_up(
+    expect_no_violation: Simulate,
+) -> None:
+    expect_no_violation("--workload", "lists", "--start=442328016", "--seeds=1")
