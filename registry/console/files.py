@@ -2,11 +2,13 @@
 
 The page uses the public API, with the rights of the person who looks at it. Its files
 hold nothing of the catalog. It loads nothing from elsewhere; its security policy
-forbids that to the browser, too, in case the name of a service contains HTML.
+forbids that to the browser, too, in case the name of a service contains HTML. The only
+exception is that the page may call the issuers at which people log in.
 """
 
 import hashlib
 import html
+from collections.abc import Sequence
 from importlib import resources
 from pathlib import PurePath
 
@@ -22,10 +24,12 @@ from registry.state.catalog.causes.cause_wording import IN_THE_PAST, REWORDINGS
 from registry.state.catalog.policies.policy import DEFAULT
 from registry.state.locks.limits import ELECTION_PREFIX, MAX_TTL_S
 from registry.support.names.labels import LABEL_NAMES
+from registry.wire.login import MAX_TOKEN_CHARS
 from registry.wire.states import MAX_NAMED_CALLERS
 
+_CONNECT = "connect-src 'self'"
 POLICY = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+    f"default-src 'none'; script-src 'self'; style-src 'self'; {_CONNECT}; "
     "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 # Path -> file and type.
@@ -45,6 +49,7 @@ _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
 _SHARED_VALUES = {
     "/page/cluster.js": {"SILENT_MS": HEARD_WITHIN_MS, "BEHIND": BEHIND_ENTRIES},
     "/page/locks.js": {"ELECTION": ELECTION_PREFIX, "MAX_TTL_S": MAX_TTL_S},
+    "/page/oidc.js": {"MAX_TOKEN_CHARS": MAX_TOKEN_CHARS},
     "/page/policytext.js": full(DEFAULT),
     "/page/problems.js": {"MAX_NAMED": MAX_NAMED_CALLERS, "IN_THE_PAST": IN_THE_PAST},
     "/page/words.js": {
@@ -79,19 +84,22 @@ class Console:
             filled = script.replace(_VALUES_PLACEHOLDER, orjson.dumps(values))
             self._files[path] = filled, kind
 
-    def file(self, request: web.Request) -> web.Response:
-        """Return one of the files."""
+    def file(self, request: web.Request, origins: Sequence[str]) -> web.Response:
+        """Return one of the files. The page may call ``origins``."""
         found = self._files.get(request.path)
         if found is None:
             raise NotFound("the page has no such file")
-        return file_response(request, *found)
+        sources = " ".join((_CONNECT, *origins))
+        return file_response(request, *found, POLICY.replace(_CONNECT, sources))
 
 
-def file_response(request: web.Request, body: bytes, kind: str) -> web.Response:
+def file_response(
+    request: web.Request, body: bytes, kind: str, policy: str = POLICY
+) -> web.Response:
     """Return a file. Browsers check at each use whether their copy is still valid."""
     headers = {
         "Cache-Control": "no-cache",
-        "Content-Security-Policy": POLICY,
+        "Content-Security-Policy": policy,
         "ETag": f'"{hashlib.blake2b(body, digest_size=8).hexdigest()}"',
         "Referrer-Policy": "no-referrer",
         "X-Content-Type-Options": "nosniff",

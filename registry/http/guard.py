@@ -21,6 +21,7 @@ from registry.errors import (
     NotPermitted,
     RegistryError,
     SentByPage,
+    TokenRequired,
     TooManyRequests,
     Unauthenticated,
     UnknownServiceId,
@@ -36,9 +37,11 @@ from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Held, Stream, route_template
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount, Route, RouteHandler
+from registry.http.problems import PAGE_HEADER
 from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
+from registry.state.catalog.limits import MAX_REASON_LENGTH
 
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
@@ -103,7 +106,8 @@ class Guard:
                     break
         except RegistryError as error:
             is_routine = error.is_routine and rule.right is not Right.ADMIN
-            if (is_logged and not is_routine) or error.status in _DENIED:
+            is_denied = error.status in _DENIED and not _opens_login(request, error)
+            if (is_logged and not is_routine) or is_denied:
                 path, client = route_template(request), client or error.client
                 self._audit.refused(request, path, client, error.code, rule.kind)
             if isinstance(error, Unauthenticated):
@@ -252,6 +256,12 @@ def _token(request: Request, authorization: str | None) -> str | None:
     return request.headers.get(TOKEN_HEADER) or authorization
 
 
+def _opens_login(request: Request, error: RegistryError) -> bool:
+    """True if the console has only asked whether it must show its login page."""
+    is_asking = PAGE_HEADER in request.headers and route_template(request) == "/access"
+    return is_asking and isinstance(error, TokenRequired)
+
+
 def _is_by_browser(request: Request) -> bool:
     if request.method in pages.READS:
         return pages.may_be_browser(request.headers)
@@ -310,6 +320,19 @@ def seen_by(request: Request) -> Sees:
 def judged_grant(request: Request) -> Grant | None:
     """Return what the client of a permitted request may do; None: no token is used."""
     return request[JUDGED].grant if JUDGED in request else None
+
+
+def signed(request: Request, reason: str) -> str:
+    """Add a person's name to the reason for an order, so that the history shows it.
+
+    A program's name is left out, as it may reveal a service (see ``token_name_for``).
+    """
+    grant = judged_grant(request)
+    if grant is None or not grant.is_person:
+        return reason
+    author = f"by {grant.name[: MAX_REASON_LENGTH // 2]}"
+    room = MAX_REASON_LENGTH - len(f" ({author})")
+    return f"{reason[:room]} ({author})" if reason else author
 
 
 def user_of(request: Request) -> str:

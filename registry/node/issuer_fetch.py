@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
-from registry.http.access.accounts import Issuer, is_https
+from registry.http.access.accounts import DISCOVERY_PATH, Issuer, is_https
 from registry.support.kubernetes.pod import Pod
 from registry.support.outbound import client_tls
 from registry.support.outbound.bounded_body import read_bounded
@@ -18,7 +18,6 @@ from registry.support.outbound.resolver import SystemResolver
 FETCH_WITHIN_S = 10.0
 MAX_DOCUMENT_BYTES = 1024 * 1024
 MAX_KEYS = 100
-DISCOVERY_PATH = "/.well-known/openid-configuration"
 KEYS_PATH = "/openid/v1/jwks"
 
 
@@ -64,7 +63,7 @@ async def _keys(issuer: Issuer, pod: Pod | None) -> _Keys:
     token, tls = await asyncio.to_thread(_credentials, issuer)
     if issuer.keys_url:
         return await _get(issuer.keys_url, _Keys, token, tls)
-    where = issuer.url.rstrip("/") + DISCOVERY_PATH
+    where = issuer.discovery_url
     found = await _get(where, _Discovery, token, tls)
     if found.issuer != issuer.url:
         raise ValueError(

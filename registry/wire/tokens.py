@@ -28,6 +28,7 @@ class Token(Struct, kw_only=True, omit_defaults=True):
     certificate: str = ""
     service_account: tuple[str, ...] = ()
     subject: tuple[str, ...] = ()
+    group: tuple[str, ...] = ()
     issuer: str = ""
     register: tuple[str, ...] = ()
     discover: tuple[str, ...] = ()

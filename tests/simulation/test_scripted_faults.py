@@ -127,6 +127,26 @@ def test_only_a_removed_member_is_excused_from_the_first_import():
     play(script, stage, run_seed())
 
 
+def test_entries_for_groups_outlast_a_partition_and_the_death_of_all_replicas():
+    async def script(world, leader, member, away):
+        for group in ("shop", "pay"):
+            await member.call(lambda own, group=group: own.admit_group(group))
+        partition(world, away)
+        await leader.call(lambda own: own.remove_group("pay"))
+        for node in world.nodes:
+            node.kill("all die")
+        world.net.heal_all()
+        for node in world.nodes:
+            node.start()
+
+        await converge(world.nodes, world.workload, world.judge, within_s=DEADLINE_S)
+        for node in world.nodes:
+            assert node.replica.entries_for("shop", "pay") == ["shop"]
+
+    stage = with_duties(make_workload=TokenWorkload, make_replica=TokenReplica)
+    play(script, stage, run_seed())
+
+
 def test_a_read_replica_with_an_old_status_names_the_others_as_unanswered():
     """Otherwise a revocation would seem confirmed by a replica that nobody asked."""
 

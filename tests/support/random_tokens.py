@@ -23,6 +23,7 @@ CLIENTS = (
     {"service_account": ("shop/*",)},
     {"subject": ("anna",), "issuer": "ci"},
     {"subject": ("anna",), "issuer": "staff"},
+    {"group": ("anna",), "issuer": "staff"},
 )
 RIGHTS = (
     {},

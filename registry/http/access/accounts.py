@@ -1,7 +1,7 @@
 """The entries that name accounts of an issuer. Pure.
 
-An account is a ServiceAccount of Kubernetes, or another subject of an OIDC issuer. It
-gets the rights of all entries that match it.
+An account is a ServiceAccount of Kubernetes, or another subject of an OIDC issuer, such
+as a person. It gets the permissions of all entries that match it or one of its groups.
 """
 
 import re
@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
+from urllib.parse import urlencode
 
 import msgspec
 
@@ -19,12 +20,16 @@ from registry.state.catalog.tokens.entries import TokenEntry
 # The issuer of entries that name none. By default it is the replica's own cluster.
 KUBERNETES = "kubernetes"
 AUDIENCE = "service-registry"
+GROUPS_CLAIM = "groups"
+DISCOVERY_PATH = "/.well-known/openid-configuration"
 # Kubernetes writes this and NAMESPACE:NAME into the claim `sub`.
 ACCOUNT_PREFIX = "system:serviceaccount:"
 ACCOUNT_PATTERN = re.compile(r"[a-z0-9*-]{1,63}/[a-z0-9*.-]{1,253}")
 _ACCOUNT = re.compile(ACCOUNT_PREFIX + r"([a-z0-9-]{1,63}):([a-z0-9.-]{1,253})")
 _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
+# A Content-Security-Policy can name no other hosts.
+_ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
 # A namespace contains none of . _ : ~, so these characters show where it ends.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
@@ -44,13 +49,41 @@ class Issuer(msgspec.Struct, frozen=True):
     name: str = KUBERNETES
     # The claim `iss`. Empty: the API server of the replica's pod says it.
     url: str = ""
-    audience: str = AUDIENCE
+    audience: str | None = None
     # Either one replaces the discovery of the keys.
     keys_url: str = ""
     keys_file: str = ""
     # For the requests to `url` and `keys_url`.
     ca_file: str = ""
     token_file: str = ""
+    # With this public client, people log in. They send its ID tokens.
+    client_id: str = ""
+    scopes: tuple[str, ...] = ("profile", "email")
+    # Where the console gets tokens, if that is not on the host of `url`.
+    token_url: str = ""
+    groups_claim: str = GROUPS_CLAIM
+    name_claim: str = ""
+
+    @property
+    def wanted_audience(self) -> str:
+        return self.client_id or self.audience or AUDIENCE
+
+    @property
+    def naming_claim(self) -> str:
+        """The claim that names a token's holder; empty: its subject does."""
+        return self.name_claim or ("preferred_username" if self.client_id else "")
+
+    @property
+    def discovery_url(self) -> str:
+        """SAP's Identity Authentication can have another `iss` for each client."""
+        query = self.client_id and f"?{urlencode({'client_id': self.client_id})}"
+        return self.url.rstrip("/") + DISCOVERY_PATH + query
+
+    @property
+    def origins(self) -> list[str]:
+        """The servers that the console calls for a login."""
+        urls = (self.url, self.token_url) if self.client_id else ()
+        return [found[1] for found in map(_ORIGIN.fullmatch, urls) if found]
 
     @property
     def source(self) -> KeySource:
@@ -64,8 +97,10 @@ class Issuer(msgspec.Struct, frozen=True):
                 "needs a url, as in the claim iss of its tokens; for the replica's own"
                 " cluster, leave out the name, too"
             )
-        if not self.audience:
+        if self.audience == "":
             yield "has an empty audience"
+        if self.client_id:
+            yield from self._login_mistakes()
         if self.keys_url and self.keys_file:
             yield "needs either keys_url or keys_file"
         fetched = self.keys_url or ("" if self.keys_file else self.url)
@@ -78,6 +113,18 @@ class Issuer(msgspec.Struct, frozen=True):
             if getattr(self, field)[:1] not in ("", "/"):
                 yield f"needs an absolute path as its {field}"
 
+    def _login_mistakes(self) -> Iterator[str]:
+        if self.name == KUBERNETES:
+            yield 'has a client_id, so it needs a name of its own, such as "company"'
+        if self.audience not in (None, self.client_id):
+            yield (
+                "has a client_id, which is the audience of people's tokens: leave out"
+                " audience, or add a second issuer for programs"
+            )
+        for field in ("url", "token_url"):
+            if (url := getattr(self, field)) and not _ORIGIN.fullmatch(url):
+                yield f"has a client_id, so its {field} needs https:// and a host name"
+
 
 def is_https(url: str) -> bool:
     """True if keys may be fetched from this URL."""
@@ -89,11 +136,18 @@ class Account(NamedTuple):
 
     namespace: str
     name: str
+    # Each with the name of its issuer, as issuers may read different claims.
+    groups: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def of(cls, subject: str) -> Account:
         found = _ACCOUNT.fullmatch(subject)
         return cls(found[1], found[2]) if found else cls("", subject)
+
+    @property
+    def kind(self) -> str:
+        """The field of an entry that can name it."""
+        return "service_account" if self.namespace else "subject"
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
@@ -106,10 +160,10 @@ class Account(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AccountEntry:
-    """An entry with ``service_account`` or ``subject``."""
+    """An entry with ``service_account``, ``subject`` or ``group``."""
 
     issuer: str
-    is_for_service_accounts: bool
+    kind: str
     patterns: tuple[str, ...]
     # Its services may contain placeholders.
     grant: Grant
@@ -120,15 +174,15 @@ class AccountIndex[T]:
 
     def __init__(self) -> None:
         self._values: list[T] = []
-        # By issuer, and by whether they are for ServiceAccounts.
-        self._patterns: defaultdict[tuple[str, bool], Patterns] = defaultdict(Patterns)
+        # By issuer and ``TokenEntry.account_kind``.
+        self._patterns: defaultdict[tuple[str, str], Patterns] = defaultdict(Patterns)
 
     def __len__(self) -> int:
         return len(self._values)
 
     def add(self, entry: TokenEntry, value: T) -> None:
         """Add an entry, for which ``matching`` returns ``value``."""
-        kind = entry.issuer or KUBERNETES, bool(entry.service_account)
+        kind = entry.issuer or KUBERNETES, entry.account_kind
         for pattern in entry.accounts:
             self._patterns[kind].add(pattern, len(self._values))
         self._values.append(value)
@@ -136,9 +190,11 @@ class AccountIndex[T]:
     def matching(self, issuers: Iterable[str], account: Account) -> list[T]:
         """Return the values of the matching entries, in the order of ``add``."""
         numbers: set[int] = set()
-        for issuer in issuers:
-            if patterns := self._patterns.get((issuer, bool(account.namespace))):
-                numbers.update(patterns.matching(str(account)))
+        names = [(issuer, account.kind, str(account)) for issuer in issuers]
+        names += [(issuer, "group", group) for issuer, group in account.groups]
+        for issuer, kind, name in names:
+            if patterns := self._patterns.get((issuer, kind)):
+                numbers.update(patterns.matching(name))
         return [self._values[number] for number in sorted(numbers)]
 
 

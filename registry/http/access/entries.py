@@ -71,8 +71,11 @@ def _mistakes(of: TokenEntry) -> list[str]:
     found: list[str] = []
     if _NAME.fullmatch(of.name) is None:
         found.append("needs a name of 1 to 100 characters, for the log")
-    if sum(map(bool, (of.sha256, of.certificate, of.service_account, of.subject))) != 1:
-        found.append("needs either sha256 or certificate or service_account or subject")
+    known_by = of.sha256, of.certificate, of.service_account, of.subject, of.group
+    if sum(map(bool, known_by)) != 1:
+        found.append(
+            "needs either sha256 or certificate or service_account or subject or group"
+        )
     elif of.sha256.startswith(TOKEN_PREFIX):
         found.append(
             "has the token itself as its sha256: anyone who read this file can use it,"
@@ -126,8 +129,8 @@ def _broken_rule(right: Right, pattern: str) -> str:
 
 def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
     if of.issuer and not of.accounts:
-        yield "has an issuer, which is only for service_account and subject"
-    elif (of.issuer or of.subject) and of.issuer not in issuers:
+        yield "has an issuer, which is only for service_account, subject and group"
+    elif (of.issuer or of.subject or of.group) and of.issuer not in issuers:
         yield 'needs issuer = "NAME", with the name of an [[issuer]]'
     for pattern in of.service_account:
         if not accounts.ACCOUNT_PATTERN.fullmatch(pattern):
@@ -139,7 +142,7 @@ def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
         yield 'names a ServiceAccount: write service_account = "NAMESPACE/NAME"'
     if not of.is_for_strangers:
         return
-    who, advice = "every subject", "name the subjects"
+    who, advice = f"every {of.account_kind}", f"name the {of.account_kind}s"
     if of.service_account:
         who = "accounts of namespaces that it does not name"
         advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'

@@ -25,6 +25,7 @@ from registry.errors import (
     Unauthenticated,
     UnknownToken,
 )
+from registry.http.access.accounts import Issuer
 from registry.http.access.cluster_tokens import ClusterTokens, identities_of
 from registry.http.access.entries import CLUSTER_PREFIX, KEYS_PREFIX
 from registry.http.access.grants import (
@@ -38,14 +39,15 @@ from registry.http.access.grants import (
 )
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
+from registry.http.access.people import FEWER_GROUPS
 from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import ConnectionPeer
 from registry.replication.context import ReplicaContext
 from registry.state.catalog.tokens.entries import BY_SECRET, id_of
 from registry.support.parsing.text_files import toml_texts
+from registry.wire.login import MAX_TOKEN_CHARS
 
 LOCAL = Grant("this machine", {}, is_admin=True)
-MAX_TOKEN_CHARS = 4_096
 # A wait for changes ends so long before its token expires.
 END_EARLY_S = 2.0
 _AROUND = " \t\"'"
@@ -116,6 +118,12 @@ class Gate:
     def is_open(self) -> bool:
         """Return True if clients need no token."""
         return self.tokens is None
+
+    @property
+    def login_issuers(self) -> list[Issuer]:
+        """The issuers at which people log in."""
+        issuers = () if self.tokens is None else self.tokens.declared
+        return [issuer for issuer in issuers if issuer.client_id]
 
     def digest(self) -> str:
         """Return the ``Tokens.digest`` in force; without tokens, a word of its own."""
@@ -190,6 +198,7 @@ class Gate:
         if len(token) > MAX_TOKEN_CHARS:
             raise UnknownToken(
                 f"the token has {len(token)} characters; the limit is {MAX_TOKEN_CHARS}"
+                + f". If it has too many groups, {FEWER_GROUPS}" * is_signed(token)
             )
         listed_in = self.with_accounts(file).listed_in
         if is_signed(token):
@@ -385,7 +394,8 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
 def _line(grant: Grant, right: Right, missing: list[str]) -> str:
     present = () if EVERY in missing else grant.services.get(right, ())
     if grant.expires_s is not None:  # Its entry may hold for other accounts, too.
-        return f"an entry of its own with {right} = [{toml_texts(missing)}]"
+        whose = "for one of its groups" if grant.is_person else "of its own"
+        return f"an entry {whose} with {right} = [{toml_texts(missing)}]"
     if len(present) > MAX_ADVISED:
         return f"also {toml_texts(missing)} in {right}"
     # The advised line replaces the present one, so it repeats its patterns.

@@ -106,6 +106,8 @@ class Grant:
     is_of_cluster: bool = False
     # The uid of the pod that its signed token names; empty: none.
     pod: str = ""
+    # True if its token comes from an issuer at which people log in.
+    is_person: bool = False
 
     def patterns(self, right: Right) -> tuple[str, ...]:
         """Return the services, locks or keys for which it has a right."""

@@ -18,6 +18,7 @@ import msgspec
 
 from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import KeysMissing, UnknownToken
+from registry.http.access import people
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
 from registry.http.access.grants import Grant, Right
 from registry.http.access.token_file import Tokens, digest_of
@@ -104,6 +105,8 @@ class _Claims(msgspec.Struct):
     exp: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
     nbf: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
     iat: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
+    # The client that asked for the token. Only an issuer with `client_id` reads it.
+    azp: Any = None
 
 
 class _Login(msgspec.Struct):
@@ -164,15 +167,19 @@ class Logins:
         login = self._logins.get(digest) or _parse(token)
         claims = login.claims
         if now_s >= claims.exp:
-            raise UnknownToken(
-                f"the token expired {now_s - claims.exp:.0f} s ago (claim exp); a"
-                " client must read its token file for each request, as Kubernetes"
+            advice = (
+                "log in again. If the login is new, compare the clocks of this replica"
+                " and the issuer"
+                if any(i.client_id and i.url == claims.iss for i in tokens.issuers)
+                else "a client must read its token file for each request, as Kubernetes"
                 " renews it"
             )
+            ago = f"{now_s - claims.exp:.0f} s ago"
+            raise UnknownToken(f"the token expired {ago} (claim exp); {advice}")
         if login.grant is None or login.generation != self._generation:
             issuers = self._accepting(token, login, tokens)
             self._logins.put(digest, login, 1)
-            grant = self._grant(issuers, claims.sub, tokens)
+            grant = self._grant(token, issuers, claims.sub, tokens)
             login.grant = replace(grant, expires_s=claims.exp, pod=login.pod)
             login.generation = self._generation
         return login.grant
@@ -199,9 +206,12 @@ class Logins:
         if login.grant is not None:
             name = login.grant.name
             return FormerToken(name, "expired" if has_expired else "removed")
-        issuers, account = self.claimed(token, tokens.issuers)
-        if has_expired and tokens.grants_of_account(issuers, account):
-            return FormerToken(_client_name(issuers, account), "expired")
+        names, account = self.claimed(token, tokens.issuers)
+        if has_expired and tokens.grants_of_account(names, account):
+            issuers = [issuer for issuer in tokens.issuers if issuer.name in names]
+            with suppress(UnknownToken):  # Without a name, it was never admitted.
+                name = _client_name(issuers, account, _claims_in(token))
+                return FormerToken(name, "expired")
         return None
 
     def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
@@ -216,26 +226,25 @@ class Logins:
 
         If it names no known issuer, all count: the tokens file may have a wrong url.
         """
-        try:
-            claims = jwt.decode(token, options={"verify_signature": False})
-        except jwt.PyJWTError, ValueError, RecursionError:
-            claims = {}
+        claims = _claims_in(token)
         if not isinstance(subject := claims.get("sub"), str):
             return [], Account.of("")
         named = [one for one in issuers if self._may_be(one, claims.get("iss"))]
-        return [issuer.name for issuer in named or issuers], Account.of(subject)
+        groups = people.groups_in(claims, named or issuers)
+        account = Account.of(subject)._replace(groups=groups)
+        return [issuer.name for issuer in named or issuers], account
 
     def _may_be(self, issuer: Issuer, url: object) -> bool:
         """True if an issuer has this claim `iss`, or has not told its own yet."""
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
-    def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[str]:
-        """Return the names of the issuers that accept a token, at least one.
+    def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
+        """Return the issuers that accept a token, at least one.
 
         Most clusters have the same `iss`, so only the key tells them apart.
         """
         url, key_id = login.claims.iss, login.header.kid
-        accepting: list[str] = []
+        accepting: list[Issuer] = []
         lacking: list[Issuer] = []
         refusal = ""
         for issuer in tokens.issuers:
@@ -246,8 +255,8 @@ class Logins:
             if not keys:
                 lacking.append(issuer)
             for key in keys:
-                if not (refusal := _verify(token, login, issuer.audience, key)):
-                    accepting.append(issuer.name)
+                if not (refusal := _verify(token, login, issuer, key)):
+                    accepting.append(issuer)
                     break
         if accepting:
             return accepting
@@ -278,28 +287,51 @@ class Logins:
                 )
         return error
 
-    def _grant(self, issuers: list[str], subject: str, tokens: Tokens) -> Grant:
-        key = (subject, *issuers)
-        if (grant := self._grants.get(key)) is not None:
-            return grant
-        account = Account.of(subject)
-        client = _client_name(issuers, account)
-        grants = tokens.grants_of_account(issuers, account)
+    def _grant(
+        self, token: str, issuers: list[Issuer], subject: str, tokens: Tokens
+    ) -> Grant:
+        account, first = Account.of(subject), issuers[0]
+        # A `_Login` with all groups would be too large, so they are read again. Pods
+        # have none, and thousands of pods come here after each change of the tokens.
+        is_pod = account.namespace and not first.naming_claim
+        claims = {} if is_pod else _claims_in(token)
+        account = account._replace(groups=people.groups_in(claims, issuers))
+        client = _client_name(issuers, account, claims)
+        grants = tokens.grants_of_account([one.name for one in issuers], account)
         if not grants:
-            kind = "service_account" if account.namespace else "subject"
-            refusal = UnknownToken(
-                f"the token is valid, but {tokens.listed_in} has no entry with {kind} ="
-                f" {_shown(str(account))} (claim sub) for the issuer {issuers[0]}"
+            why = (
+                people.why_no_entry(claims, first, tokens.listed_in)
+                if first.client_id
+                else f"{tokens.listed_in} has no entry with {account.kind} ="
+                f" {_shown(str(account))} (claim sub) for the issuer {first.name}"
             )
+            refusal = UnknownToken(f"the token is valid, but {why}")
             refusal.client = client
             raise refusal
-        grant = joined(client, account, grants)
-        self._grants.put(key, grant, 1)
+        key = (client, subject, *(one for grant in grants for one in grant.entry_ids))
+        if (grant := self._grants.get(key)) is None:
+            is_person = bool(first.client_id)
+            grant = replace(joined(client, account, grants), is_person=is_person)
+            self._grants.put(key, grant, 1)
         return grant
 
 
-def _client_name(issuers: list[str], account: Account) -> str:
-    return str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
+def _client_name(issuers: list[Issuer], account: Account, claims: people.Claims) -> str:
+    """The issuer's name comes first, so a person cannot choose that of a program."""
+    first = issuers[0]
+    if first.naming_claim:
+        # With a colon, `a:b@c` would look like a password, and logs would hide it.
+        return f"{first.name}~{people.name_in(claims, first)}"
+    is_own = any(issuer.name == KUBERNETES for issuer in issuers)
+    return str(account) if is_own else f"{first.name}:{account}"
+
+
+def _claims_in(token: str) -> people.Claims:
+    """Return the claims of a token, unverified; none if it is damaged."""
+    try:
+        return jwt.decode(token, options={"verify_signature": False})
+    except jwt.PyJWTError, ValueError, RecursionError:
+        return {}
 
 
 def _parse(token: str) -> _Login:
@@ -325,8 +357,15 @@ def _parse(token: str) -> _Login:
     return login
 
 
-def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
+def _verify(token: str, login: _Login, issuer: Issuer, key: Key) -> str:
     """Return why a token is refused; empty if it is valid."""
+    audience, party = issuer.wanted_audience, login.claims.azp
+    # Keycloak adds further audiences to the tokens of other applications.
+    if issuer.client_id and party not in (None, audience):
+        return (
+            f"the token is for the audience {_shown(party)} (claim azp), not for the"
+            f" client_id {audience!r}"
+        )
     if (audience, key.text) in login.proofs:
         return ""
     try:
@@ -340,9 +379,12 @@ def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
             options={"require": ["exp"], "verify_exp": False},
         )
     except jwt.InvalidAudienceError, jwt.MissingRequiredClaimError:
+        advice = "a pod needs a projected token with that audience"
+        if issuer.client_id:
+            advice = "a person needs an ID token of that client_id"
         return (
             f"the token is for the audience {_shown(login.claims.aud)} (claim aud), not"
-            f" for {audience!r}; a pod needs a projected token with that audience"
+            f" for {audience!r}; {advice}"
         )
     except jwt.ImmatureSignatureError:
         return "the token is not valid yet (claim nbf or iat): compare the clocks"

@@ -19,6 +19,12 @@
     service_account = "shop/*"                # instead: see `accounts.py`
     register = ["{name}"]
 
+    [[token]]
+    name = "team-shop"
+    issuer = "company"
+    group = "shop"                            # instead: see `people.py`
+    register = ["shop"]
+
 The ``*.toml`` files of a folder count as one file.
 
 ``per_second = 100`` limits the requests that each replica takes from this client. A
@@ -41,6 +47,7 @@ from pathlib import Path
 import msgspec
 
 from registry.http.access.accounts import (
+    GROUPS_CLAIM,
     KUBERNETES,
     Account,
     AccountEntry,
@@ -87,7 +94,9 @@ _EXAMPLES = {
     "certificate": '"spiffe://example.com/ops"',
     "service_account": '"NAMESPACE/NAME"',
     "subject": '"repo:example/shop:*"',
+    "group": '["team-shop"]',
     "issuer": '"NAME"',
+    "scopes": '["profile", "email"]',
     "lock": '["nightly", "billing-*"]',
     "link": '["west"]',
     "read_keys": '["config/shop/*", "config/common"]',
@@ -116,7 +125,7 @@ class Tokens:
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
     grants_of_account: GrantsOfAccount
-    # Only those that an entry needs.
+    # Only those that an entry needs, and those at which people log in.
     issuers: tuple[Issuer, ...]
     # Equal for files that differ only in form. No client may see it.
     digest: str
@@ -234,7 +243,7 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
     by_account = tuple(
         AccountEntry(
             entry.issuer or KUBERNETES,
-            bool(entry.service_account),
+            entry.account_kind,
             entry.accounts,
             grant(entry),
         )
@@ -246,13 +255,15 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
         index.add(entry, known.grant)
     by_sha256 = {entry.sha256: grant(entry) for entry in others if entry.sha256}
     by_name = {name: grant(entry) for name, entry in by_certificate.items()}
+    needed = [issuers[entry.issuer] for entry in by_account]
+    needed += [issuer for issuer in issuers.values() if issuer.client_id]
     return Tokens(
         {bytes.fromhex(sha256): one for sha256, one in by_sha256.items()},
         by_name,
         has_backup,
         by_account,
         index.matching,
-        tuple(dict.fromkeys(issuers[entry.issuer] for entry in by_account)),
+        tuple(dict.fromkeys(needed)),
         _digest(by_sha256, by_name, by_account, issuers),
         in_force,
         tuple(issuers.values()),
@@ -277,8 +288,10 @@ def _digest(
     }
     for entry in by_account:
         issuer, permitted = issuers[entry.issuer], _permitted(entry.grant)
-        kind = "service_account" if entry.is_for_service_accounts else "subject"
-        trusted = issuer.name, issuer.url, issuer.audience
+        trusted = [issuer.name, issuer.url, issuer.wanted_audience]
+        if issuer.naming_claim or issuer.groups_claim != GROUPS_CLAIM:
+            trusted += issuer.naming_claim, issuer.groups_claim
+        kind = entry.kind
         clients |= {_digest_row(kind, p, trusted, permitted) for p in entry.patterns}
     return hashlib.sha256(b"".join(sorted(clients))).hexdigest()[:32]
 
@@ -322,12 +335,12 @@ def convert[Table: (TokenEntry, Issuer)](
             raise ValueError(f"has an unknown field {name!r}{hint}")
         if meant in fields:
             raise ValueError(f"has {meant} twice")
-        if meant == "subject" and isinstance(value, str):
+        if meant in ("subject", "group") and isinstance(value, str):
             value = [value]
         # A comma or a space may be part of a key, so such a text needs its brackets.
         if meant in PER_KEY and isinstance(value, str) and not _BETWEEN.search(value):
             value = [value]
-        if meant in (*PER_NAME, "service_account") and isinstance(value, str):
+        if meant in (*PER_NAME, "service_account", "scopes") and isinstance(value, str):
             value = [part for part in _BETWEEN.split(value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)

@@ -1045,4 +1045,6 @@ def needing(command: Register | Command) -> int:
         return SchemaOf.guarded_expectations
     elif type(command) is SetPolicy and command.policy:
         return max(newer_fields(command.policy).values(), default=command.schema)
+    elif type(command) is SetToken and any(one.entry.group for one in command.tokens):
+        return SchemaOf.token_groups
     return command.schema

@@ -258,6 +258,8 @@ class SchemaOf:
     )
     # An older replica would drop this field of a policy.
     allowed_waits = _Gate(15, "policies with `may_wait_ms`")
+    # An older replica cannot decode an entry of the cluster's tokens with `group`.
+    token_groups = _Gate(15, "tokens in the cluster for groups of people")
 
 
 _FEATURES = {n: one for n, one in vars(SchemaOf).items() if isinstance(one, _Gate)}

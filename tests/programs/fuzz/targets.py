@@ -228,6 +228,8 @@ TARGETS: dict[str, Target] = {
             b'register=["{name}.{namespace}"]\n[[issuer]]\naudience="b"\n',
             b'[[issuer]]\nname="ci"\nurl="https://ci.invalid"\nkeys_file="/k"\n'
             b'[[token]]\nname="a"\nissuer="ci"\nsubject="repo:[a]/*"\npolicy="*"\n',
+            b'[[issuer]]\nname="co"\nurl="https://co.invalid"\nclient_id="a"\n'
+            b'[[token]]\nname="a"\nissuer="co"\ngroup=["a*"]\nadmin=true\n',
         ),
         _tokens,
         (ValueError,),

@@ -7,6 +7,7 @@ from typing import Any
 
 from registry.errors import NotPermitted, TokenUnconfirmed, Unauthenticated
 from registry.http.access import token_file
+from registry.http.access.accounts import Account
 from registry.http.access.admission import Admission
 from registry.http.access.gate import Gate
 from registry.http.access.grants import STRANGER, Right
@@ -18,6 +19,7 @@ from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.tokens.clients import ADMIN, FILE, Order
 from tests.programs.tokens.judge import Op, Result, Token
 
+ISSUER = '[[issuer]]\nname = "company"\nurl = "https://company.invalid"\n'
 BY = Author(lambda: ADMIN, within_s=2.0)
 # The read replicas that were connected when this task last asked for confirmations.
 CONNECTED: ContextVar[Sequence[str]] = ContextVar("connected", default=())
@@ -35,7 +37,8 @@ class TokenReplica(DutyReplica):
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
         context, consensus = self.context, self.consensus
-        self._gate = Gate(token_file.read(FILE), lambda: context.clock.wall_ms() / 1000)
+        file = token_file.read(FILE + ISSUER)
+        self._gate = Gate(file, lambda: context.clock.wall_ms() / 1000)
         self._gate.follow(context)
         self._admission = Admission(self._gate, context, consensus)
         self._manager = TokenManager(context, self._gate, consensus, consensus)
@@ -79,6 +82,19 @@ class TokenReplica(DutyReplica):
         except NotPermitted:
             return Result.FORBIDDEN
         return Result.NO_KEY if grant is STRANGER else Result.ADMITTED
+
+    async def admit_group(self, group: str) -> None:
+        entry = TokenEntry(group, issuer="company", group=(group,), register=(group,))
+        await self._manager.create(BY, entry)
+
+    async def remove_group(self, group: str) -> None:
+        await self._manager.remove(BY, group)
+
+    def entries_for(self, *groups: str) -> list[str]:
+        """Return the names of the entries that admit a person in these groups."""
+        person = Account("", "ann", tuple(("company", group) for group in groups))
+        grants = self._gate.cluster.grants_of_account(["company"], person)
+        return [grant.name for grant in grants]
 
     async def manage(self, order: Order) -> TokensConfirmed:
         """Call the use case, as the routes do."""

@@ -118,6 +118,9 @@ def token() -> None:
     help="No secret: admit this Kubernetes account, as NAMESPACE/NAME.",
 )
 @click.option("--subject", multiple=True, help="Admit this account of --issuer.")
+@click.option(
+    "--group", multiple=True, help="Admit the people in this group of --issuer."
+)
 @click.option("--issuer", help="The name of an [[issuer]] in the replicas' file.")
 @target_options
 def create(url: str, output: str, **given: Any) -> None:
@@ -134,13 +137,14 @@ def create(url: str, output: str, **given: Any) -> None:
     Examples:
       registry token create --name shop --register shop --expires 90d > shop.token
       registry token create --name pods --service-account 'shop/*' --discover '*'
+      registry token create --name team --issuer company --group shop --register shop
       registry token create tokens.toml --name ops --admin > ops.token
     """
     rights.require_a_right()
     _refuse_empty()
     accounts = items(",".join(given["service_account"]))
     body = _named(given | rights.patterns_of(given) | {"service_account": accounts})
-    if given["certificate"] or given["service_account"] or given["subject"]:
+    if any(given[by] for by in ("certificate", "service_account", "subject", "group")):
         answer = ask_tokens(url, "POST", body=body)
         print_result(output, answer.body)
         written = answer.read(TokenWritten)

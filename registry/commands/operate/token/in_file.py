@@ -134,9 +134,9 @@ def list_tokens(tokens_file: Path) -> None:
         raise CommandFailed(str(error)) from None
     known = [(g, "token") for g in found.by_digest.values()]
     known += [(g, name) for name, g in found.by_certificate.items()]
-    known += [
-        (e.grant, f"{e.issuer}: {' '.join(e.patterns)}") for e in found.by_account
-    ]
+    for entry in found.by_account:
+        kind = "group " if entry.kind == "group" else ""
+        known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     # Scripts read the columns above, so these appear only in a file that uses them.
     further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []

@@ -8,7 +8,7 @@ from registry.commands.printing.output import note, print_table
 from registry.support.wording.enumerations import listed
 from registry.wire.tokens import Token, TokenList
 
-_KNOWN_BY = ("certificate", "service_account", "subject", "issuer")
+_KNOWN_BY = ("certificate", "service_account", "subject", "group", "issuer")
 
 
 def print_list(found: TokenList) -> None:

@@ -20,7 +20,9 @@ MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
 MAX_ENTRY_BYTES = 50_000
 # An entry without its rights, which a tombstone keeps.
 MAX_IDENTITY_BYTES = 1_000
-_IDENTIFYING = ("name", "sha256", "certificate", "service_account", "subject", "issuer")
+_IDENTIFYING = (
+    "name", "sha256", "certificate", "service_account", "subject", "group", "issuer",
+)  # fmt: skip
 RIGHTS = tuple(one for one in TokenEntry.__struct_fields__ if one not in _IDENTIFYING)
 
 Entries = Sequence[StoredToken]

@@ -315,6 +315,12 @@ class TokenManager:
 
     def _checked(self, entry: TokenEntry) -> TokenEntry:
         assert self._gate.tokens is not None
+        if entry.group and not (rules := self._context.catalog.rules).token_groups:
+            raise feature_is_off(
+                rules.schema,
+                "the cluster stores entries for groups after `registry upgrade"
+                " finalize`; until then, use the tokens file",
+            )
         return edits.checked(entry, [i.name for i in self._gate.tokens.declared])
 
     def _new(self, by: Author, entry: TokenEntry) -> StoredToken:

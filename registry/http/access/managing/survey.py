@@ -184,8 +184,12 @@ class TokenSurvey:
         names: set[str] = set()
         async for entry in self._lane.paced(entries):
             issuers = [entry.issuer or KUBERNETES]
-            accounts = [Account(*one.split("/")) for one in entry.service_account]
+            pairs = (one.split("/") for one in entry.service_account)
+            accounts = [Account(namespace, name) for namespace, name in pairs]
             accounts += [Account("", one) for one in entry.subject]
+            if entry.group:
+                groups = tuple((entry.issuer, one) for one in entry.group)
+                accounts.append(Account("", "", groups))
             names |= {g.name for one in accounts for g in grants_of(issuers, one)}
         return names
 

@@ -1,13 +1,14 @@
-"""`GET /access` tells a client what it may do here."""
+"""`/access` tells a client what it may do here, and where a person can log in."""
 
 from aiohttp import web
 
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
-from registry.http.access.rules import KNOWN
+from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import struct_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.wire.cluster import Access
+from registry.wire.login import LoginIssuer, LoginOptions
 
 _ANYONE = (
     Right.REGISTER,
@@ -45,3 +46,23 @@ class AccessApi(Endpoints):
             **patterns,
         )
         return struct_response(access)
+
+    @Endpoint(
+        "GET /access/login",
+        "The OpenID providers at which people log in",
+        rule=OPEN,
+        answer=LoginOptions,
+    )
+    async def login(self, _request: web.Request) -> web.Response:
+        issuers = [
+            LoginIssuer(
+                one.name,
+                one.url,
+                one.discovery_url,
+                one.client_id,
+                scope=" ".join(dict.fromkeys(("openid", *one.scopes))),
+            )
+            for one in self._context.gate.login_issuers
+        ]
+        cluster = self._context.discovery.cluster_id()[:8]
+        return struct_response(LoginOptions(cluster, issuers))

@@ -24,6 +24,7 @@ from registry.http.access.grants import Right
 from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
+from registry.http.guard import signed
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
@@ -96,6 +97,7 @@ class BreakerApi(Endpoints):
         action = parameters.ACTION.read(request)
         sent = await self._context.read_explained_body(request)
         order = orders.breaker(action, sent, partial(warn, request))
+        order = replace(order, reason=signed(request, order.reason))
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         sent_id = request.match_info["instance"]

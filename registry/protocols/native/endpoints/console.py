@@ -39,4 +39,6 @@ class ConsoleApi(Endpoints):
         refused=(NotFound,),
     )
     async def file(self, request: web.Request) -> web.Response:
-        return self._console.file(request)
+        issuers = self._context.gate.login_issuers
+        origins = [origin for issuer in issuers for origin in issuer.origins]
+        return self._console.file(request, origins)

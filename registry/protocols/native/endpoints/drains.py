@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.discovery.registration.drains import Drained, DrainRequest
@@ -22,7 +23,7 @@ from registry.errors import (
 from registry.http.access.grants import Right
 from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, Reply, struct_response
-from registry.http.guard import judged_service, user_of
+from registry.http.guard import judged_service, signed, user_of
 from registry.http.warnings import warn
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
@@ -145,7 +146,8 @@ class DrainingApi(Endpoints):
 
     async def _request(self, request: web.Request) -> DrainRequest:
         body = await self._context.read_explained_body(request)
-        return orders.drain(body, partial(warn, request))
+        wanted = orders.drain(body, partial(warn, request))
+        return replace(wanted, reason=signed(request, wanted.reason))
 
     async def _caught_up(self) -> float:
         """Wait for all acknowledged writes; return the deadline of the request.

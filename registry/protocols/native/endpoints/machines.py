@@ -36,7 +36,7 @@ from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import seen_by
+from registry.http.guard import seen_by, signed
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
 from registry.model import Registration, Status
@@ -134,7 +134,7 @@ class MachinesApi(Endpoints):
     async def begin_maintenance(self, request: web.Request) -> web.Response:
         """The body is optional. The machine need not be known yet."""
         body = await self._context.read_explained_body(request)
-        reason = orders.maintenance(body, partial(warn, request))
+        reason = signed(request, orders.maintenance(body, partial(warn, request)))
         machine, writer, deadline_s = await self._to_write(request)
         is_new = not machine.records and not machine.instances
         if is_new and split_host_port(machine.name) and not is_host(machine.name):

@@ -39,16 +39,25 @@ class TokenEntry(
     backup: bool = False
     admin: bool = False
     per_second: float | None = None
+    # Schema 15.
+    group: tuple[str, ...] = ()
 
     @property
     def accounts(self) -> tuple[str, ...]:
-        return self.service_account or self.subject
+        return self.service_account or self.subject or self.group
+
+    @property
+    def account_kind(self) -> str:
+        """The field that holds ``accounts``."""
+        if self.service_account:
+            return "service_account"
+        return "group" if self.group else "subject"
 
     @property
     def is_for_strangers(self) -> bool:
-        """True if the entry matches every subject, or namespaces by a wildcard."""
+        """True if the entry matches every subject or group, or many namespaces."""
         namespaces = (each.partition("/")[0] for each in self.service_account)
-        is_for_all = any(not each.strip("*") for each in self.subject)
+        is_for_all = any(not each.strip("*") for each in self.subject + self.group)
         return is_for_all or any("*" in namespace for namespace in namespaces)
 
     @property
@@ -66,7 +75,8 @@ class TokenEntry(
             return BY_SECRET + self.sha256
         if self.certificate:
             return BY_CERTIFICATE + self.certificate
-        parts = self.name, self.issuer, self.service_account, self.subject
+        # An entry without groups keeps the identity that it had before schema 15.
+        parts = self.name, self.issuer, self.service_account, self.subject, *self.group
         return BY_ACCOUNT + hashlib.sha256(msgspec.msgpack.encode(parts)).hexdigest()
 
     @property
@@ -82,6 +92,7 @@ class TokenEntry(
             self.service_account,
             self.subject,
             self.issuer,
+            group=self.group,
         )
 
 

@@ -35,7 +35,7 @@ ANYWHERE = 'service_account = "*/*"'
         ({"sub": "system:serviceaccount:shop2:web"}, "'shop2/web' .claim sub"),
         ({"sub": "system:serviceaccount:shop:*"}, "claim sub"),
         ({"sub": "shop/web"}, "claim sub"),
-        ({"padding": "x" * 4_000}, "the limit is 4096"),
+        ({"padding": "x" * 6_000}, "the limit is 8000"),
     ],
 )
 def test_refusal_names_the_claim_and_not_the_token(claims, said):

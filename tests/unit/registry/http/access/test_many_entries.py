@@ -64,6 +64,7 @@ def test_first_login_takes_about_the_same_work_with_many_entries(kind):
         token = CLUSTER.token(sub=subject, padding=None) if subject else "client-42"
         return _steps(lambda: admit(gate, token, "client-42"))
 
+    first_login(100)  # The first one in a process also fills the libraries' caches.
     assert first_login(examples(10_000)) < 1.2 * first_login(100)
 
 

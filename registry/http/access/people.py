@@ -1,0 +1,70 @@
+"""Reads a person's name and groups from the claims of a token. Pure."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from registry.errors import UnknownToken
+from registry.http.access.accounts import Issuer
+from registry.support.wording.enumerations import listed
+from registry.support.wording.visible import visible
+
+MAX_NAME_CHARS = 200
+FEWER_GROUPS = "let the issuer send only the groups that the registry needs"
+# Issuers list in these claims what they left out for lack of space: Entra ID in the
+# first, and SAP's Identity Authentication in the others (its manual has the typo).
+_LEFT_OUT = ("_claim_names", "sap_introspect", "sap_intospect")
+_SHOWN_GROUPS, _SHOWN_CHARS = 10, 100
+
+Claims = Mapping[str, Any]
+
+
+def groups_in(claims: Claims, issuers: Iterable[Issuer]) -> tuple[tuple[str, str], ...]:
+    """Return the ``Account.groups`` of a token that these issuers accept."""
+    return tuple(
+        (issuer.name, group)
+        for issuer in issuers
+        for group in _texts(claims.get(issuer.groups_claim))
+    )
+
+
+def name_in(claims: Claims, issuer: Issuer) -> str:
+    """Return the name of a token's holder. Raises UnknownToken."""
+    claim = issuer.naming_claim
+    name = claims.get(claim)
+    if not isinstance(name, str) or not 0 < len(name) <= MAX_NAME_CHARS:
+        raise UnknownToken(
+            f"the token has no claim {claim!r} with a name of 1 to {MAX_NAME_CHARS}"
+            f" characters: let the issuer {issuer.name} send it, or change name_claim"
+        )
+    # With some issuers, a person can enter the address of someone else.
+    if claim == "email" and claims.get("email_verified") in (False, "false"):
+        raise UnknownToken(
+            f"the issuer has not verified the address {name!a} (claim email_verified):"
+            " verify it there, or change name_claim"
+        )
+    return visible(name)
+
+
+def why_no_entry(claims: Claims, issuer: Issuer, listed_in: str) -> str:
+    """Say why the groups in a valid token give no permissions."""
+    claim = issuer.groups_claim
+    if any(claim in _texts(claims.get(one)) for one in _LEFT_OUT):
+        return (
+            f"there are too many groups for the token, so it has none: {FEWER_GROUPS}"
+        )
+    if not (groups := _texts(claims.get(claim))):
+        return (
+            f"the token has no claim {claim!r} with groups: either its holder is in no"
+            f" group, or the issuer {issuer.name} does not send this groups_claim"
+        )
+    shown = [repr(visible(group[:_SHOWN_CHARS])) for group in groups]
+    return (
+        f"{listed_in} has no entry for the issuer {issuer.name} that matches a group in"
+        f" the token: {listed(shown, _SHOWN_GROUPS)}"
+    )
+
+
+def _texts(claim: object) -> list[str]:
+    """Some issuers write a single value without a list."""
+    values = claim if isinstance(claim, list | dict) else [claim]
+    return [value for value in values if value and isinstance(value, str)]
