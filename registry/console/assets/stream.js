@@ -30,9 +30,12 @@ export class Picture {
       try {
         await this.follow();
         this.trouble = "";
+        // The replica ends a stream before its token expires. That is no outage, unless the next stream fails.
+        if (Date.now() - began > 5_000) continue;
       } catch (error) {
         this.trouble = error.message;
         this.isRefused = error.code === "not_permitted";
+        if (error.code === "login_expired") wait = 500; // nothing was sent, so no replica needs the rest
       }
       if (Date.now() - began > 5_000) wait = 500;
       this.isLive = false;

@@ -2,16 +2,19 @@
 
 import { ask } from "./api.js";
 import { useEffect, useRef, useState } from "./dom.js";
+import { expiryListeners, person } from "./person.js";
 
 const LEAST_MS = 2_000; // between two questions, however much changes
 const REST = 30; // after a costly answer, the page rests this many times as long as the answer took
 const MAX_REST_MS = 30_000;
 const OVERDUE_MS = 5_000; // after the time for the next question
 
-const paused = new Set(); // questions that wait until the tab is visible again
-document.addEventListener("visibilitychange", () => {
-  if (!document.hidden) for (const question of paused) question.soon(true);
-});
+const paused = new Set(); // questions that wait until the tab is visible again, or the person has logged in again
+function resume() {
+  if (!document.hidden && !person.expired) for (const question of paused) question.soon(true);
+}
+document.addEventListener("visibilitychange", resume);
+expiryListeners.add(resume);
 
 export class Question {
   // isCostly: it is asked less often while its answers are slow. goesOnHidden: it is asked in a hidden tab, too.
@@ -55,6 +58,7 @@ export class Question {
     const heard = await this.read(this.path).then(({ body, headers }) => ({ body, headers, refused: null, heardAt: Date.now() }), (refused) => ({ refused }));
     this.isBusy = false;
     if (this.isOver) return;
+    if (heard.refused?.code === "login_expired") paused.add(this);
     this.awaitsUpgrade = ["upgrade_pending", "members_unknown"].includes(heard.refused?.code);
     this.tookMs = [...this.tookMs.slice(1), performance.now() - this.askedAt];
     const validMs = Math.max(this.everyMs, this.restMs) + OVERDUE_MS + Math.min(...this.tookMs);

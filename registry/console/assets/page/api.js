@@ -49,8 +49,13 @@ export const withToken = (text) => ({ [TOKEN]: String.fromCharCode(...new TextEn
 let whenUnknown = () => {};
 export const onUnknownToken = (listener) => { whenUnknown = listener; };
 
+// Runs before each request with this tab's token. It may replace the token, or throw Refused.
+let prepare = async () => {};
+export const onRequest = (hook) => { prepare = hook; };
+
 // Like fetch(). The header tells the registry that no dialog of the browser should ask for a password.
 export async function request(path, { headers = {}, ...options } = {}) {
+  if (!(TOKEN in headers)) await prepare(options.method ?? "GET");
   const sent = token;
   const own = { "X-Registry-Page": "1", ...(sent && withToken(sent)) };
   const answer = await fetch(here(path), { cache: "no-store", ...options, headers: { ...own, ...headers } });
@@ -93,6 +98,7 @@ async function once(path, { method = "GET", body, headers } = {}) {
   try {
     answer = await request(path, options);
   } catch (error) {
+    if (error instanceof Refused) throw error;
     const why = error.name === "TimeoutError" ? "this replica did not respond in time" : "this replica cannot be reached";
     throw new Refused(0, { detail: method === "GET" ? why : `${why}; the change may or may not have been made` });
   }

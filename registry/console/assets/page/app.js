@@ -7,6 +7,7 @@ import { cluster, useCluster } from "./cluster.js";
 import { OwnDatacenter, datacenterStyle, givenName } from "./datacenter.js";
 import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
+import { ExpiredLogin } from "./expired.js";
 import { Instance } from "./instance.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
@@ -16,6 +17,7 @@ import { Machines } from "./machines.js";
 import { MapPage } from "./map.js";
 import { outages } from "./outages.js";
 import { Overview } from "./overview.js";
+import { finishLogin } from "./person.js";
 import { Register } from "./register.js";
 import { RemoteService } from "./remote.js";
 import { isRemote } from "./remotenames.js";
@@ -172,12 +174,13 @@ function View() {
 }
 
 function App() {
-  const { state, trouble } = useSession();
-  if (state === "out") return html`<${Login} />`;
+  const { state, trouble, issuers } = useSession();
+  if (state === "out" && issuers) return html`<${Login} />`;
   if (state !== "in") return html`
-    <main id="main"><p role="status">${state === "asking" ? "Connecting to this replica …" : `No connection: ${trouble}. Trying again …`}</p></main>`;
+    <main id="main"><p role="status">${state !== "unreachable" ? "Connecting to this replica …" : `No connection: ${trouble}. Trying again …`}</p></main>`;
   return html`
     <${Header} />
+    <${ExpiredLogin} />
     <${Freshness} />
     ${pageRefusal() && html`<p id="read-only" class="dim">Read-only: ${pageRefusal()}</p>`}
     ${maySeeAny() && !may("discover") && html`<p id="partial" class="dim">This console shows only services that your token may see: ${some(session.access.discover)}.</p>`}
@@ -188,6 +191,7 @@ function App() {
 export async function start(element) {
   document.title = titleOf([]);
   render(html`<${App} />`, element);
+  if (!await finishLogin()) return;
   await entered();
   const query = followed();
   cluster.follow();

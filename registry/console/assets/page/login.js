@@ -1,7 +1,8 @@
-// The form for a token. The token stays in this tab: sessionStorage, and nowhere else.
+// The login page, and the form for a token. The token stays in this tab: sessionStorage, and nowhere else.
 
 import { OwnDatacenter, givenName } from "./datacenter.js";
 import { html, useEffect, useRef, useState } from "./dom.js";
+import { leaveFor } from "./person.js";
 import { logIn, useSession } from "./session.js";
 
 // A password manager is a better place for the token than a file or a note. It needs a user name, hence the hidden field.
@@ -32,13 +33,31 @@ export function TokenForm({ trouble: before = "", label = "Log in", isFirst = fa
     </form>`;
 }
 
+function Issuers({ issuers, trouble: before }) {
+  const [trouble, setTrouble] = useState(before);
+  const first = useRef(null);
+  useEffect(() => first.current.focus(), []);
+  return html`
+    <section class="card token" id="issuers" aria-label="Company account">
+      ${issuers.map((issuer, place) => html`
+        <button type="button" class="main" ref=${place ? undefined : first} onClick=${() => leaveFor(issuer).catch((error) => setTrouble(error.message))}>
+          ${issuers.length > 1 ? `Log in with ${issuer.name}` : "Log in"}</button>`)}
+      <p class="refused" role="alert">${trouble && `Not logged in: ${trouble}`}</p>
+    </section>`;
+}
+
 export function Login() {
-  const { trouble } = useSession();
+  const { trouble, issuers } = useSession();
   return html`
     <main id="main" class="login">
       ${givenName() && html`<p><${OwnDatacenter} /></p>`}
-      <h1>This registry requires a token</h1>
-      <${TokenForm} trouble=${trouble} isFirst />
+      ${issuers.length ? html`
+        <h1>Log in with your company account</h1>
+        <${Issuers} issuers=${issuers} trouble=${trouble} />
+        <h2>Or paste a token</h2>
+        <${TokenForm} label="Use this token" />` : html`
+        <h1>This registry requires a token</h1>
+        <${TokenForm} trouble=${trouble} isFirst />`}
       <p class="dim">The token is kept in this tab only, until you close it. The operator of this registry creates tokens with${" "}
         <code>registry token create</code>.</p>
     </main>`;

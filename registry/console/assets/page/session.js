@@ -2,10 +2,12 @@
 
 import { Refused, ask, hasToken, keepToken, onUnknownToken, withToken } from "./api.js";
 import { HIDDEN, useListener } from "./dom.js";
+import { expiresEarly, forgetIssuer, hasLogin, keepLogin, leaveFor, loginByPopup, person, tabs, usualIssuer } from "./person.js";
 import { plainName } from "./remotenames.js";
 
 // state: "asking", "in", "out" (a token is needed), "unreachable"
-export const session = { state: "asking", access: null, trouble: "" };
+// issuers: where people can log in; null until the login page needs them
+export const session = { state: "asking", access: null, trouble: "", issuers: null };
 const listeners = new Set();
 const RETRY_MS = 3_000;
 let wasIn = false;
@@ -35,9 +37,18 @@ export async function entered() {
   // Without the token of this tab, the browser may still have a login of its own.
   if (!await look() && session.state === "out" && hadToken) await look();
   while (session.state !== "in") {
-    await (session.state === "out" ? changed() : pause(RETRY_MS).then(look));
+    if (session.state !== "out") await pause(RETRY_MS).then(look);
+    else await (session.issuers ? changed() : offerLogins());
   }
   wasIn = true;
+}
+
+// A browser that has logged in before goes straight to its issuer, unless there is a refusal to show.
+async function offerLogins() {
+  const issuers = await ask("access/login").then(({ body }) => body.issuers, () => []);
+  const usual = !session.trouble && usualIssuer(issuers);
+  if (usual) await leaveFor(usual).then(() => pause(RETRY_MS), (error) => become({ trouble: error.message }));
+  become({ issuers });
 }
 
 async function look() {
@@ -52,8 +63,14 @@ async function look() {
 
 // A stream ends when its token may see other services. What the former rights have shown must not stay in memory.
 export async function reloadIfRightsChanged() {
-  const answer = session.access.tokens && await ask("access").catch(() => null);
-  if (answer && String(answer.body.discover) !== String(session.access.discover)) location.reload();
+  const answer = session.access?.tokens && await ask("access").catch(() => null);
+  if (answer) takeAccess(answer.body);
+}
+person.onRenewed = reloadIfRightsChanged; // the new token may have other groups
+
+function takeAccess(access) {
+  if (access.client !== session.access.client || String(access.discover) !== String(session.access.discover)) location.reload();
+  else become({ access });
 }
 
 // A pasted token often comes with other text: the name of a header or a variable, "Bearer", quotes, line ends.
@@ -67,7 +84,7 @@ export function tokenIn(typed) {
 
 // A replica may not know a new token yet. A later try finds it caught up, or reaches another one.
 const accessOf = (token, retries = 3) => ask("access", { headers: withToken(token) }).catch((error) => {
-  if (error.code !== "token_unconfirmed" || !retries) throw error;
+  if (!["token_unconfirmed", "keys_missing"].includes(error.code) || !retries) throw error;
   return pause(1_000).then(() => accessOf(token, retries - 1));
 });
 
@@ -77,13 +94,31 @@ export async function logIn(typed) {
   if (!token) throw new Refused(0, { detail: "this text contains no token" });
   if (/\s/.test(token)) throw new Refused(0, { detail: "a token cannot contain spaces" });
   const { body } = await accessOf(token);
+  keepLogin(null);
   keepToken(token);
   if (wasIn) location.reload(); // what the former login has shown must not stay in memory
   else become({ state: "in", access: body, trouble: "" });
 }
 
-// Nothing that the token has shown stays in this tab: neither in memory nor in the address.
+// Throws if the login fails; the session is then unchanged.
+export async function logInAgain(issuer) {
+  const login = await loginByPopup(issuer);
+  const { body } = await accessOf(login.token);
+  keepLogin(login);
+  takeAccess(body);
+}
+
+// A person logs out of all tabs. A pasted token belongs to one tab.
 export function logOut() {
+  if (hasLogin()) tabs.postMessage({ isLogout: true });
+  leave();
+}
+tabs.addEventListener("message", ({ data }) => data.isLogout && hasLogin() && leave());
+
+// Nothing that the token has shown stays in this tab: neither in memory nor in the address.
+function leave() {
+  forgetIssuer();
+  keepLogin(null);
   keepToken("");
   history.replaceState(null, "", "#/");
   location.reload();
@@ -91,9 +126,10 @@ export function logOut() {
 
 let isLeaving = false;
 onUnknownToken((refused) => {
-  if (isLeaving) return;
+  if (isLeaving || (wasIn && expiresEarly(refused))) return;
   const isTold = hasToken() || (wasIn && refused.code === "unknown_token");
   const trouble = isTold ? refused.message : session.trouble || history.state?.trouble || "";
+  keepLogin(null);
   keepToken("");
   isLeaving = wasIn;
   history.replaceState(wasIn ? { trouble } : null, "");

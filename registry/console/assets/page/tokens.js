@@ -19,7 +19,9 @@ const TITLES = ["Token", "Permissions", "Source", "Expires", "Last use, to the h
 // A key may hold commas and blanks, so each has a line of its own.
 const isOfKeys = (right) => right.endsWith("_keys");
 const textOf = (token, right) => [token[right] ?? []].flat().join(isOfKeys(right) ? "\n" : ", ");
-const knownBy = (token) => token.certificate ?? some(token.service_account ?? token.subject ?? []);
+const knownBy = (token) =>
+  token.certificate ??
+  some(token.service_account ?? token.subject ?? token.group?.map((name) => `group ${name}`) ?? []);
 const field = (name, label, more) => html`<${Field} name=${name} label=${label} changed=${() => {}} ...${more} />`;
 const only = (id, isChecked) =>
   html`<label><input type="checkbox" name="id" value=${id} defaultChecked=${isChecked} /> Only the entry ${id}, not all of this name</label>`;

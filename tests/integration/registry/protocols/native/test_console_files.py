@@ -7,7 +7,7 @@ from urllib.parse import urljoin
 from tests.support.api.harness import running
 
 IMPORTED = re.compile(
-    rb"""(?:\bfrom|^import|\bimport\()\s*["']([^"'\s]+)["']""", re.MULTILINE
+    rb"""(?:\bfrom|^import|\bimport\()\s*["']([^"'\s()]+)["']""", re.MULTILINE
 )
 
 
