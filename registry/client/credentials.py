@@ -6,8 +6,8 @@ This module does not import aiohttp, as the command line uses it for every reque
 import os
 import time
 from base64 import b64encode
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Self
@@ -34,6 +34,22 @@ _PREFIX = "srt_"
 LONG_CHARS = 24
 # Env files leave quotes around a token. No token contains any.
 _QUOTES = "\"'\u201c\u201d"
+
+# Each returns the header of a person's saved login for an address. The last one counts.
+_saved_logins: list[Callable[[str], dict[str, str]]] = []
+
+
+@contextmanager
+def saved_login(header_for: Callable[[str], dict[str, str]]) -> Iterator[None]:
+    """Let the clients that are made in this block use a login, if they have no token.
+
+    Only the command line calls this. A program's client never finds a saved login.
+    """
+    _saved_logins.append(header_for)
+    try:
+        yield
+    finally:
+        _saved_logins.pop()
 
 
 def authorization(token: str = "") -> dict[str, str]:
@@ -95,6 +111,7 @@ class Authorization:
         self.urls = list(logins)
         self._logins = {url: header for url, header in logins.items() if header}
         self._token = token
+        self._saved_login = _saved_logins[-1] if _saved_logins else None
         try:
             self._last: dict[str, str] = authorization(token)
         except ValueError:
@@ -109,8 +126,8 @@ class Authorization:
 
     @property
     def has_token(self) -> bool:
-        """True if a token was found at the last read of the settings."""
-        return bool(self._last)
+        """True if a token was found at the last read of the settings, or a login."""
+        return bool(self._last or self._saved_login)
 
     @property
     def has_login(self) -> bool:
@@ -121,7 +138,7 @@ class Authorization:
         """Tell if there is a token, but this address does not get it."""
         is_safe = url.lower().startswith(_SAFE) or url in self._logins
         is_safe = is_safe or url in self._first_plain
-        return self._is_for_https and not is_safe and bool(self._last)
+        return self._is_for_https and not is_safe and self.has_token
 
     def header(self, url: str) -> dict[str, str]:
         """Return the header for a request to this address; it can be empty."""
@@ -132,7 +149,7 @@ class Authorization:
         # While the file is being replaced and cannot be read, use the last token.
         with suppress(ValueError):
             self._last = authorization(self._token) or self._last
-        return self._last
+        return self._last or (self._saved_login(url) if self._saved_login else {})
 
 
 class Rotation:

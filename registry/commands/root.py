@@ -37,6 +37,8 @@ COMMANDS = {
     "keys": "change.keys.command:keys",
     "lock": "connect.lock:lock",
     "locks": "connect.locks:locks",
+    "login": "login.command:login",
+    "logout": "login.command:logout",
     "machine": "change.machine:machine",
     "member": "operate.member:member",
     "policy": "change.policy:policy",
@@ -104,8 +106,8 @@ TASKS = {
     },
     "Get started": {
         "dev": "Run a cluster on this machine, to try things out.",
-        "docs": "Show or search the manual, without a network.",
-        "completion": "Let your shell complete commands and names.",
+        "login, logout": "Log in with your company account, or log out.",
+        "docs, completion": "Search the manual; let your shell complete names.",
     },
 }
 _LAST_LINES = (

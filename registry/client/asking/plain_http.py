@@ -46,7 +46,7 @@ def request(
     path: str,
     body: object = None,
     *,
-    authorization: Authorization,
+    authorization: Authorization | None,
     agent: str,
     timeout_s: float = ANSWER_TIMEOUT_S,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
@@ -75,7 +75,7 @@ def request(
         connection.sock.settimeout(timeout_s)
         headers = {"Accept": "application/json", "User-Agent": agent}
         headers |= more_headers or {}
-        headers |= authorization.header(url)
+        headers |= authorization.header(url) if authorization else {}
         content = None
         if isinstance(body, bytes):
             content = body

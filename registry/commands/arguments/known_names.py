@@ -19,6 +19,7 @@ from registry.commands.arguments import login_files
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import (
     PAGE,
+    allow_login,
     authorization_for,
     parse_urls,
     request,
@@ -208,7 +209,8 @@ def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
     typed = _typed(context)
     # A group, such as `policy NAME`, has no --url of its own.
     given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
-    with login_files.in_use(typed):
+    with context.scope(), login_files.in_use(typed):
+        allow_login(True)
         return _first_answer(parse_urls(str(given)), path, wanted)
 
 

@@ -18,6 +18,7 @@ from typing import Any, cast
 
 import click
 
+from registry.client import credentials
 from registry.client.asking import plain_http
 from registry.client.asking.addresses import (
     DEFAULT_URL,
@@ -64,6 +65,7 @@ from registry.errors import (
 from registry.support.wording.enumerations import listed
 from registry.support.wording.redaction import redact_address
 from registry.wire.cluster import Cluster
+from registry.wire.login import LoginOptions
 
 AGENT = "registry-cli"
 ELSEWHERE = f"name others with --url or {URL_SETTING}"
@@ -86,13 +88,16 @@ LOOK_S = 1.0
 SILENT = "it does not answer"
 PAGE = 1000
 MAX_PAGES = 1000
+LOGIN_PATH = "/access/login"
+# In a command's memory: True if it may use a saved login, and has yet to look for one.
+_MAY_USE_LOGIN = "may use a login"
 
 
 # -- options
 
 
 def target_options[F: Callable[..., object]](
-    command: F, *, has_ca_option: bool = True
+    command: F, *, has_ca_option: bool = True, uses_login: bool = True
 ) -> F:
     """Give a command all that it needs to ask a cluster.
 
@@ -117,11 +122,12 @@ def target_options[F: Callable[..., object]](
             for item in value if isinstance(value, tuple) else (value,):
                 _require_utf8(name, item)
         begin_notices()
+        allow_login(uses_login)
         try:
             return command(**values)
         except CommandFailed as error:
             url = login_files.typed_url() or str(values["url"])
-            raise _explained(error, url) from None
+            raise _explained(error, url, uses_login=uses_login) from None
 
     with_output = output_option(cast(F, checked))
     with_files = login_files.add_options(with_output, has_ca_option=has_ca_option)
@@ -134,7 +140,18 @@ def target_options[F: Callable[..., object]](
     )(with_files)
 
 
-def _explained(error: CommandFailed, url: str) -> CommandFailed:
+def program_options[F: Callable[..., object]](
+    command: F, *, has_ca_option: bool = True
+) -> F:
+    """Like ``target_options``, for a program that may run unattended.
+
+    It never uses a saved login: it would act as the person who has started it, and fail
+    when that person's login ends.
+    """
+    return target_options(command, has_ca_option=has_ca_option, uses_login=False)
+
+
+def _explained(error: CommandFailed, url: str, *, uses_login: bool) -> CommandFailed:
     """Add what a person needs to know about a missing leader or a missing token."""
     if is_for_programs():
         return error
@@ -143,8 +160,13 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
         return told.with_hint(f"try: {login_files.command_line('doctor')}")
     # The client library's errors do not say how a command gets its token.
     is_explained = "-token-file" in error.message  # Also that of a sync's source.
-    if f"({TokenRequired.code})" in error.message and not is_explained:
-        return error.with_hint(GIVE_A_TOKEN)
+    if f"({TokenRequired.code})" not in error.message:
+        return error
+    if not is_explained:
+        error = error.with_hint(GIVE_A_TOKEN)
+    with suppress(*FAILURES, CommandFailed):
+        if uses_login and _login_options(parse_urls(url)[0]).issuers:
+            return error.with_hint(f"or log in: {login_files.command_line('login')}")
     return error
 
 
@@ -196,13 +218,51 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
     token goes by http only to those that got it with the command's first request. An
     empty address stands for an unknown one.
     """
-    memory = _command_memory()
+    memory, known = _command_memory(), [url for url in urls if url]
     try:
-        token = Authorization([url for url in urls if url], former=memory.get("token"))
+        token = Authorization(known, former=memory.get("token"))
     except ValueError as error:
         raise WrongSetting(str(error)) from None
     memory["token"] = token
+    # A command's first addresses are those that the user has named.
+    if memory.pop(_MAY_USE_LOGIN, False) and not token.has_token and _use_login(known):
+        return authorization_for(known)
     return token
+
+
+def allow_login(is_allowed: bool) -> None:
+    """Say whether this command may use a saved login, before its first request."""
+    _command_memory()[_MAY_USE_LOGIN] = is_allowed
+
+
+def _use_login(urls: list[str]) -> bool:
+    """Use the login that was saved for these addresses. False if there is none."""
+    # Imported here, as a command with a token does not need it.
+    from registry.commands.login import saved
+
+    if not urls or (login := saved.find(urls)) is None:
+        return False
+    in_use = saved.LoginInUse(login, lambda url: _login_options(url).cluster)
+    if (
+        in_use.is_due()
+    ):  # Renew it now, or a slow issuer would look like a slow replica.
+        with suppress(*FAILURES):
+            in_use.header(urls[0])
+    click.get_current_context().with_resource(credentials.saved_login(in_use.header))
+    return True
+
+
+def _login_options(url: str) -> LoginOptions:
+    """Ask one replica, without a token. Raises one of FAILURES."""
+    answer = JsonAnswer.of(
+        *request(url, "GET", LOGIN_PATH, token=None, timeout_s=BETTER_ANSWER_S)
+    )
+    if answer.status in UNAVAILABLE:
+        raise ConnectionError(answer.problem())
+    try:
+        return answer.read(LoginOptions)
+    except Unavailable:  # It is an older replica, or another program.
+        return LoginOptions("", [])
 
 
 # -- why it takes long
@@ -472,7 +532,7 @@ def request(
     path: str,
     body: object = None,
     *,
-    token: Authorization,
+    token: Authorization | None,
     timeout_s: float,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
     read: Reading = plain_http.read_answer,

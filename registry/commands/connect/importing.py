@@ -19,7 +19,7 @@ from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
     parse_urls,
-    target_options,
+    program_options,
     waiting_for_cluster,
 )
 from registry.commands.printing.output import json_text, plain, say
@@ -91,7 +91,7 @@ MORE_RESULTS = {
     show_default=True,
     help="Health check path for copied services that have none, if they answer there.",
 )
-@partial(target_options, has_ca_option=False)
+@partial(program_options, has_ca_option=False)
 def import_(
     *,
     earlier: str,

@@ -25,7 +25,7 @@ from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
     parse_urls,
-    target_options,
+    program_options,
     waiting_for_cluster,
 )
 from registry.commands.connect.supervising.guarded import (
@@ -126,7 +126,7 @@ def _without_dashes() -> WrongSetting:
     help="The exit code if another process holds the lock.",
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
-@target_options
+@program_options
 def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a command while holding a lock.
 

@@ -26,7 +26,7 @@ from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
     parse_urls,
-    target_options,
+    program_options,
 )
 from registry.commands.connect.supervising.program import FORWARDED_SIGNALS
 from registry.commands.failures import CommandFailed, WrongSetting
@@ -166,7 +166,7 @@ def _setting[F: Callable[..., object]](
     help="Send OpenTelemetry spans of each call and its tries, as the variables OTEL_*"
     " say. Needs the extra [otel].",
 )
-@target_options
+@program_options
 def proxy(
     *,
     url: str,

@@ -40,7 +40,7 @@ from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
     parse_urls,
-    target_options,
+    program_options,
     waiting_for_cluster,
 )
 from registry.commands.connect.supervising import election
@@ -135,7 +135,7 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
     help=f"Stop the program when it loses the lead, and exit with {LOST}.",
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
-@target_options
+@program_options
 def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a program, and keep it registered while it runs.
 

@@ -17,6 +17,7 @@ from registry.commands import failures
 from registry.commands.arguments.known_names import service_names
 from registry.commands.asking import own_replica
 from registry.commands.asking.replicas import (
+    allow_login,
     authorization_for,
     parse_urls,
     target_options,
@@ -75,6 +76,7 @@ def watch(name: str, command: str, url: str, output: str) -> None:
       registry watch shop --exec ./reload-proxy.sh
     """
     urls = parse_urls(url)
+    allow_login(not command)  # With --exec, it is a program that runs unattended.
     authorization_for(urls)
     show_warnings()
     # Imported here, as it brings aiohttp, which other commands do not need.

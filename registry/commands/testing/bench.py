@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from registry.commands.arguments.options import Count, Number, Seconds
-from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.asking.replicas import parse_urls, program_options
 from registry.commands.failures import WrongSetting
 from registry.commands.module_command import module_command
 from registry.commands.printing.output import note, print_result
@@ -101,7 +101,7 @@ _SIZE, _PERCENT = Count(1, MAX_INSTANCES), Number(0, 100)
     help="Write a page with charts; - is stdout.",
 )
 @session.shared_options
-@target_options
+@program_options
 def bench(
     url: str, output: str, instances: int | None, first: int | None, last: int | None,
     seconds: float | None, p99_ms: int, check_host: str | None,

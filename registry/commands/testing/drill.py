@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from registry.commands.arguments.options import Count, Seconds
-from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.asking.replicas import parse_urls, program_options
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note, print_result
 from registry.commands.testing import session
@@ -44,7 +44,7 @@ _EXIT_CODES = {"passed": 0, "failed": 1, "inconclusive": session.INCONCLUSIVE}
     help="How long to wait for COMMAND, and for all replicas to be back.",
 )
 @session.shared_options
-@target_options
+@program_options
 def drill(
     command: tuple[str, ...], url: str, output: str, faults: int | None,
     seconds: float | None, patience: float, prefix: str, *, yes: bool,

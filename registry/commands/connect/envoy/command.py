@@ -13,7 +13,7 @@ import click
 
 from registry.client import authorities, credentials
 from registry.commands.arguments.options import Count, listen_address
-from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.asking.replicas import parse_urls, program_options
 from registry.commands.connect.envoy import asking
 from registry.commands.connect.envoy.settings import (
     EnvoySettings,
@@ -102,7 +102,7 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     metavar="FILE",
     help="Let Envoy append one JSON line for each call to this file; - is its stdout.",
 )
-@target_options
+@program_options
 def envoy_config(
     *, route: tuple[str, ...], listen: str | None, caller: str | None, zone: str,
     certificate: tuple[str, str] | None, sds_file: str | None, trusted_proxies: int,

@@ -13,7 +13,7 @@ from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
     parse_urls,
-    target_options,
+    program_options,
 )
 from registry.commands.failures import WrongSetting
 from registry.state.catalog import limits
@@ -47,7 +47,7 @@ def sync_options[F: Callable[..., object]](
             metavar="[HOST]:PORT",
             help="Serve /health, /ready and /metrics of this process there.",
         ),
-        target_options,
+        program_options,
     )
 
     def add(command: F) -> F:

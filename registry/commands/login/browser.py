@@ -1,0 +1,116 @@
+"""Sends a person to their browser, and waits for the issuer's response.
+
+The issuer redirects the browser to a port of its own machine. If the command runs on
+another machine, that page does not load, and the person pastes its address instead.
+"""
+
+import os
+import sys
+import webbrowser
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from http.server import BaseHTTPRequestHandler
+from queue import Empty, Queue
+from socketserver import ThreadingTCPServer
+from threading import Thread
+from urllib.parse import parse_qsl
+
+from registry.commands.failures import CommandFailed
+from registry.commands.printing.output import note
+
+# The port is fixed, as some issuers compare it with the registered one.
+PORT = 8765
+REDIRECT_URI = f"http://localhost:{PORT}/callback"
+WAIT_S = 600
+MAX_LINE_BYTES = 16 * 1024
+_PAGE = b"You can close this tab. The result of your login is in the terminal.\n"
+
+
+class _Listener(ThreadingTCPServer):
+    allow_reuse_address = daemon_threads = True
+    responses: Queue[dict[str, str]]
+
+    def handle_error(self, *_: object) -> None:
+        """Browsers open spare connections, and drop them."""
+
+
+class _Callback(BaseHTTPRequestHandler):
+    server: _Listener
+    timeout = 10
+
+    def do_GET(self) -> None:
+        if not (response := _response_in(self.path)):
+            self.send_error(404)
+            return
+        self.send_response(200)
+        self.send_header("Content-Type", "text/plain")
+        self.send_header("Content-Length", str(len(_PAGE)))
+        self.end_headers()
+        self.wfile.write(_PAGE)
+        self.server.responses.put(response)
+
+    def log_message(self, *_: object, **__: object) -> None:
+        """The address holds the code, so it is not logged."""
+
+
+def response_to(url: str, *, may_open: bool) -> dict[str, str]:
+    """Return the parameters of the issuer's redirect. Raises CommandFailed."""
+    responses = Queue[dict[str, str]]()
+    with ExitStack() as stack:
+        try:
+            listener = stack.enter_context(_Listener(("127.0.0.1", PORT), _Callback))
+        except OSError as error:
+            note(
+                f"Port {PORT} is not free ({error.strerror}), so you must paste below."
+            )
+        else:
+            listener.responses = responses
+            _start(listener.serve_forever, 0.05)
+            stack.callback(listener.shutdown)
+        note("Log in with a browser, on any machine:", "", url, "")
+        note(
+            f"If the browser then fails to load {REDIRECT_URI}, copy that page's whole"
+            " address, paste it here, and press Enter."
+        )
+        _start(_read_pasted, responses)
+        if may_open and _has_browser():
+            _start(webbrowser.open, url)
+        try:
+            return responses.get(timeout=WAIT_S)
+        except Empty:
+            raise CommandFailed(
+                f"nobody logged in for {WAIT_S // 60} minutes"
+            ) from None
+
+
+def _has_browser() -> bool:
+    """Otherwise Python might start a text browser in this terminal."""
+    has_screen = sys.platform == "darwin" or any(
+        map(os.getenv, ("DISPLAY", "WAYLAND_DISPLAY"))
+    )
+    return bool(os.getenv("BROWSER")) or (
+        has_screen and not os.getenv("SSH_CONNECTION")
+    )
+
+
+def _read_pasted(responses: Queue[dict[str, str]]) -> None:
+    # Unbuffered, as a thread that waits in `sys.stdin` would abort Python at its exit.
+    with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as keyboard:
+        while line := keyboard.readline(MAX_LINE_BYTES):
+            if response := _response_in(line.decode(errors="replace")):
+                responses.put(response)
+                return
+            if line.strip():
+                note(f"That address must begin with {REDIRECT_URI}?")
+
+
+def _response_in(address: str) -> dict[str, str]:
+    """Return the parameters of a redirect; none if this is another address."""
+    # Shells and terminals put quotes and backslashes into a pasted address.
+    text = address.strip().strip("\"'<>").replace("\\", "")
+    place, _, query = text.partition("#")[0].partition("?")
+    return dict(parse_qsl(query)) if place.endswith("/callback") else {}
+
+
+def _start(work: Callable[..., object], *arguments: object) -> None:
+    Thread(target=work, args=arguments, daemon=True).start()

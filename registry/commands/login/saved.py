@@ -1,0 +1,180 @@
+"""Keeps a person's logins in a file, renews them, and decides which replicas get one.
+
+A command uses a login only if it names no other addresses than `registry login` did.
+It learns all further addresses from those replicas. TLS proves who is at a name, but a
+forwarded port leads to another cluster each day. So a replica at a loopback address
+must first say which cluster it belongs to.
+"""
+
+import fcntl
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from math import inf
+from pathlib import Path
+from threading import Lock
+from typing import Literal
+from urllib.parse import urlsplit
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.commands.arguments.login_files import to_copy
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.login import provider
+from registry.commands.login.provider import Provider, Tokens
+from registry.commands.printing.output import note
+from registry.support.names.addresses import is_loopback
+from registry.wire.login import LoginIssuer
+
+# The oldest login is dropped first.
+MAX_LOGINS = 100
+# A token is not sent in its last seconds, as it could expire on the way.
+MARGIN_S = 2.0
+# The pause after a renewal that could not reach the issuer.
+RETRY_S = 30.0
+LOCK_WAIT_S = 4 * provider.TIMEOUT_S
+
+
+class Login(msgspec.Struct, frozen=True):
+    """The login for the replicas at ``urls``. No two logins share an address."""
+
+    urls: list[str]
+    cluster: str
+    issuer: LoginIssuer
+    provider: Provider
+    tokens: Tokens
+
+    def age_s(self) -> float:
+        """Return the age of the ID token; infinite if the clock was set back."""
+        age_s = time.time() - self.tokens.issued_s
+        return age_s if age_s >= 0 else inf
+
+    def is_due(self) -> bool:
+        """True if the ID token can be renewed, and half its life is over."""
+        return bool(self.tokens.refresh_token) and self.age_s() > self.tokens.life_s / 2
+
+
+class _File(msgspec.Struct):
+    version: Literal[1]
+    logins: list[Login]
+
+
+def file() -> Path:
+    home = os.environ.get("XDG_STATE_HOME", "")
+    folder = home if os.path.isabs(home) else os.path.expanduser("~/.local/state")
+    return Path(folder, "service-registry", "logins.json")
+
+
+def read() -> list[Login]:
+    """Return the saved logins. A damaged file has none, and a login replaces it."""
+    try:
+        with file().open("rb") as source:
+            # Under sudo, the home may be that of another user.
+            if os.fstat(source.fileno()).st_uid == os.geteuid():
+                return msgspec.json.decode(source.read(), type=_File).logins
+    except OSError, msgspec.DecodeError:
+        pass
+    return []
+
+
+@contextmanager
+def changing() -> Iterator[list[Login]]:
+    """Yield the logins, and save the changed list. Raises Unavailable.
+
+    Other commands wait meanwhile, as many issuers end a login whose refresh token is
+    used twice.
+    """
+    path = file()
+    try:
+        path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        with path.with_suffix(".lock").open("ab") as lock:
+            _acquire(lock.fileno())
+            logins = read()
+            # It is made first, so that a read-only folder uses up no refresh token.
+            path.with_suffix(".new").unlink(missing_ok=True)
+            with open(path.with_suffix(".new"), "xb", opener=_privately) as new:
+                yield logins
+                new.write(msgspec.json.encode(_File(1, logins[-MAX_LOGINS:])))
+            os.replace(new.name, path)
+    except OSError as error:
+        raise Unavailable(f"{path} cannot be written: {error.strerror}") from None
+
+
+def _privately(name: str, flags: int) -> int:
+    return os.open(name, flags, 0o600)
+
+
+def _acquire(descriptor: int) -> None:
+    until_s = time.monotonic() + LOCK_WAIT_S
+    while time.monotonic() < until_s:
+        with suppress(BlockingIOError):
+            return fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        time.sleep(0.05)
+    raise Unavailable(f"another command keeps {file()} locked")
+
+
+class LoginInUse:
+    """The login of one command. Any thread may ask for its header."""
+
+    def __init__(self, login: Login, cluster_at: Callable[[str], str]) -> None:
+        """``cluster_at`` returns the ``LoginOptions.cluster`` of an address."""
+        self._login, self._cluster_at = login, cluster_at
+        self._lock = Lock()
+        self._retry_s = -inf
+        self._trouble = "it cannot be renewed"
+        self._has_warned = False
+
+    def header(self, url: str) -> dict[str, str]:
+        """Return the header for a replica, or none. Raises like ``cluster_at``."""
+        is_ambiguous = is_loopback(urlsplit(url).hostname or "")
+        if is_ambiguous and self._cluster_at(url) != self._login.cluster:
+            return {}
+        with self._lock:
+            if self.is_due():
+                self._renew()
+            if self._login.age_s() < self._login.tokens.life_s - MARGIN_S:
+                return {"Authorization": f"Bearer {self._login.tokens.id_token}"}
+            if not self._has_warned:
+                self._has_warned = True
+                note(
+                    f"registry: your login has expired, and {self._trouble}; run"
+                    f" {to_copy('login')}"
+                )
+            return {}
+
+    def is_due(self) -> bool:
+        """True if the next header must wait for the issuer."""
+        return self._login.is_due() and time.monotonic() >= self._retry_s
+
+    def _renew(self) -> None:
+        try:
+            with changing() as logins:
+                self._login = self._renewed_in(logins)
+        except Unavailable as error:
+            self._trouble, self._retry_s = error.message, time.monotonic() + RETRY_S
+
+    def _renewed_in(self, logins: list[Login]) -> Login:
+        """Another command may have renewed, replaced or ended the login meanwhile."""
+        own = self._login
+        ended = replace(own, tokens=replace(own.tokens, refresh_token=""))
+        for place, login in enumerate(logins):
+            if replace(login, tokens=own.tokens) != own:
+                continue
+            if login.is_due():
+                client_id = login.issuer.client_id
+                try:
+                    tokens = provider.renew(login.provider, client_id, login.tokens)
+                except Unavailable:
+                    raise
+                except CommandFailed as error:
+                    self._trouble, tokens = error.message, ended.tokens
+                logins[place] = replace(login, tokens=tokens)
+            return logins[place]
+        return ended
+
+
+def find(urls: Sequence[str]) -> Login | None:
+    """Return the login that was made for all of these addresses."""
+    return next((login for login in read() if set(urls) <= set(login.urls)), None)
