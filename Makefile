@@ -173,7 +173,7 @@ CLIENTS := $(VENV)/clients
 PROGRAMS := tests/clients/programs
 CLIENT_NAMES := spring go conda node python
 install-gate-clients:
-	@$(MAKE) install-clients CLIENT_NAMES="go conda node python eureka-node envoy grpc-go gateway-api"
+	@$(MAKE) install-clients CLIENT_NAMES="go conda node python oidc eureka-node envoy grpc-go gateway-api"
 install-clients: $(VENV)/.created
 	@$(MAKE) --no-print-directory --silent --jobs $(CLIENT_NAMES:%=$(CLIENTS)/%/.installed)
 

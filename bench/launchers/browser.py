@@ -39,7 +39,8 @@ OPTIONS = (
     # Chromium drops a key such as Home that comes just as a scroll animation ends.
     "--disable-smooth-scrolling",
     # It must connect to the page's server only.
-    f"--host-resolver-rules=MAP {ALIAS} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    f"--host-resolver-rules=MAP {ALIAS} 127.0.0.1, MAP localhost 127.0.0.1,"
+    " MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
 
 _portal: BlockingPortal | None = None

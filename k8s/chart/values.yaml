@@ -46,8 +46,10 @@ tokens:
   #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
   #   - {name: jobs, service_account: "*/*", lock: ["{namespace}.*"]}
   #   - {name: patroni, sha256: "2cf2...", write_keys: ["service/pg/*"]}
+  #   - {name: staff, issuer: company, group: staff, discover: ["*"]}
   entries: []
-  # The [[issuer]] entries. The ServiceAccounts of this cluster need none.
+  # The [[issuer]] entries. The ServiceAccounts of this cluster need none. For docs/operations/single-sign-on.md:
+  #   - {name: company, url: "https://login.example.com/realms/company", client_id: registry}
   issuers: []
   # A secret with further entries, in its key tokens.toml.
   existingSecret: ""

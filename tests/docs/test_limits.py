@@ -16,6 +16,7 @@ from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.client.watching import disk_cache, list_files
 from registry.client.watching.view import HAND_OVER_S
 from registry.commands.connect.syncing.datacenter import MAX_SERVICES_CHARS
+from registry.commands.login import browser, provider, saved
 from registry.config.settings import Config
 from registry.coordination.keys import old_values, trees
 from registry.coordination.keys import writes as key_writes
@@ -36,7 +37,7 @@ from registry.health.leases import heartbeats
 from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
-from registry.http.access import audit, gate, logins, token_file
+from registry.http.access import audit, gate, logins, people, token_file
 from registry.http.access.managing import edits
 from registry.http.answers import MAX_STREAM_S
 from registry.http.connections import connection, handshakes, lifetimes, open_files
@@ -204,6 +205,12 @@ BOUNDS = {
     "targets in one answer": f"{prometheus.MAX_TARGETS:,}",
     # Tokens
     "length of a token": f"{gate.MAX_TOKEN_CHARS:,} characters",
+    "name of a person": f"{people.MAX_NAME_CHARS} characters",
+    "logins that": f"{saved.MAX_LOGINS}",
+    "wait of `registry login`": (
+        f"{browser.WAIT_S // 60} minutes for the person, {provider.TIMEOUT_S:g} s"
+        " for the issuer"
+    ),
     "file or folder": (
         f"{_size(token_file.MAX_FILE_BYTES)}, "
         f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "

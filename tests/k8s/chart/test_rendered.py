@@ -324,6 +324,15 @@ def test_replicas_understand_the_entries_and_settings():
     assert str(config.xds.bind_address) == "[::]:18000"
 
 
+def test_replicas_understand_the_manuals_values_for_single_sign_on():
+    page = (TOP / "docs/operations/single-sign-on.md").read_text()
+    values = yaml.safe_load(page.partition("```yaml")[2].partition("```")[0])
+    text = rendered(values).find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
+    tokens = token_file.read(text)
+    assert [issuer.client_id for issuer in tokens.issuers] == ["registry"]
+    assert [entry.group for entry in tokens.entries] == [("staff",), ("platform",)]
+
+
 def test_restore_and_recovery_have_the_values_of_the_release():
     manifests = rendered(EVERYTHING)
     (replicas,) = manifests.servers()
