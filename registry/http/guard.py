@@ -41,7 +41,6 @@ from registry.http.problems import PAGE_HEADER
 from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
-from registry.state.catalog.limits import MAX_REASON_LENGTH
 
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
@@ -330,9 +329,8 @@ def signed(request: Request, reason: str) -> str:
     grant = judged_grant(request)
     if grant is None or not grant.is_person:
         return reason
-    author = f"by {grant.name[: MAX_REASON_LENGTH // 2]}"
-    room = MAX_REASON_LENGTH - len(f" ({author})")
-    return f"{reason[:room]} ({author})" if reason else author
+    # The name comes first, as a long cause is cut at its end.
+    return f"by {grant.name}: {reason}" if reason else f"by {grant.name}"
 
 
 def user_of(request: Request) -> str:

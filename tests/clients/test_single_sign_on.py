@@ -20,6 +20,8 @@ from tests.clients.sso_site import ADMIN, ALICE, ended, person, printed_url, sso
 pytestmark = [pytest.mark.browser, pytest.mark.gate, pytest.mark.xdist_group("sso")]
 
 LIVE = "#live:text-is('live')"
+REFRESH_TOKEN = "JSON.parse(sessionStorage['service-registry-login']).refreshToken"
+FEW = ("--issuer", "company", "--group", "few", "--discover", "shop")
 SHORT_S = 10
 NEEDS_A_TOKEN = "(token_required)"
 LATER_S = time.time() + 86_400
@@ -77,7 +79,7 @@ def test_a_person_drains_their_own_service_and_no_other(site):
     assert 'one of its groups with register = ["billing"]' in other.stderr
     assert _set_policy(site, "p2c").returncode == 0
     assert site.run("status").returncode == 0
-    assert f"drained: by hand (by {ALICE})" in _history(site)
+    assert f"drained: by {ALICE}: by hand" in _history(site)
     assert ALICE in site.admin("policy", "shop", "history")
     assert ALICE in site.admin("audit", "--who", ALICE)
     assert ALICE in str([one.logged("Audit") for one in site.cluster])
@@ -258,15 +260,24 @@ async def test_a_link_leads_through_the_login_to_its_page_in_each_tab(site):
         cookies = await page.do(page.tab.context.cookies())
         assert all(one["name"].startswith("_") for one in cookies)  # the provider's
         assert "eyJ" not in await page.tell("JSON.stringify({...localStorage})")
+        # With an opener, the tab gets a copy of sessionStorage, as a duplicate does.
+        twin = await _next_tab(page, lambda one: one.evaluate(f"open('{link}'); 0"))
+        await twin.until_has(LIVE)
+        assert await twin.tell(REFRESH_TOKEN) != await page.tell(REFRESH_TOKEN)
+        await twin.open(f"{site.urls[0]}/docs")
 
         await page.click("button", "Log out")
         await page.until_has("#issuers")
         await tab.until_has("#issuers")
+        await twin.back()
+        await twin.until_has("#issuers")
         assert "eyJ" not in await tab.tell("JSON.stringify({...sessionStorage})")
     assert _refusals(site) == refusals
 
 
 async def test_the_console_renews_a_login_until_the_person_leaves_the_group(site):
+    site.admin("token", "create", "--name", "few", *FEW)
+    site.set(people={"alice": person("alice", "few", "team-shop")})
     refusals, token = _refusals(site), "sessionStorage['service-registry-token']"
     async with _browsing() as page:
         await _log_in(page, f"{site.urls[1]}/#/register")
@@ -277,6 +288,7 @@ async def test_the_console_renews_a_login_until_the_person_leaves_the_group(site
             await _let_pass(page, seconds)
             await page.until(f"{token} != '{former}'", f"a renewal {name}")
         await page.until_has(LIVE)
+        await page.until_gone("#partial")
         assert await page.tell("document.querySelector('[name=name]').value") == "typed"
         assert _refusals(site) == refusals
 
@@ -302,7 +314,7 @@ async def test_an_expired_login_is_asked_for_again_and_the_form_stays(site):
         await page.click("dialog button.main", "Drain")
         await page.until_gone("dialog")
         await page.until_has(LIVE)
-    assert f"typed in time (by {ALICE})" in _history(site)
+    assert f"by {ALICE}: typed in time" in _history(site)
 
 
 async def test_a_token_can_be_pasted_while_the_issuer_is_down(site):
@@ -316,6 +328,24 @@ async def test_a_token_can_be_pasted_while_the_issuer_is_down(site):
         await tab.write(ADMIN, into="#token")
         await tab.press("Enter")
         await tab.until_has(".who", "ops")
+
+
+async def test_a_token_can_be_pasted_while_the_replica_lacks_the_issuers_keys(site):
+    problem = {"code": "keys_missing", "detail": "no keys"}
+
+    async def refuse_people(route):
+        if route.request.headers.get("x-registry-token", "").startswith("eyJ"):
+            await route.fulfill(status=503, json=problem)
+        else:
+            await route.continue_()
+
+    async with _browsing() as page:
+        await page.do(page.tab.route("**/access", refuse_people))
+        await _log_in(page, site.urls[0])
+        await page.until_shows("no keys")
+        await page.write(ADMIN, into="#token")
+        await page.press("Enter")
+        await page.until_has(".who", "ops")
 
 
 async def test_the_console_refuses_a_wrong_token_or_state(site):

@@ -125,11 +125,16 @@ class LoginInUse:
         self._retry_s = -inf
         self._trouble = "it cannot be renewed"
         self._has_warned = False
+        # A named address leads to another cluster, and so do those that it advertises.
+        self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:
         """Return the header for a replica, or none. Raises like ``cluster_at``."""
         is_ambiguous = is_loopback(urlsplit(url).hostname or "")
         if is_ambiguous and self._cluster_at(url) != self._login.cluster:
+            self._is_elsewhere |= url in self._login.urls
+            return {}
+        if self._is_elsewhere:
             return {}
         with self._lock:
             if self.is_due():

@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable, Mapping
 from typing import Any
+from urllib.parse import quote
 
 from registry.errors import UnknownToken
 from registry.http.access.accounts import Issuer
 from registry.support.wording.enumerations import listed
+from registry.support.wording.redaction import redact
 from registry.support.wording.visible import visible
 
 MAX_NAME_CHARS = 200
@@ -42,7 +44,9 @@ def name_in(claims: Claims, issuer: Issuer) -> str:
             f"the issuer has not verified the address {name!a} (claim email_verified):"
             " verify it there, or change name_claim"
         )
-    return visible(name)
+    name = visible(name)
+    # The audit would hide a name that looks like a secret, such as `urn:ann@example`.
+    return name if redact(name) == name else quote(name, safe="")
 
 
 def why_no_entry(claims: Claims, issuer: Issuer, listed_in: str) -> str:

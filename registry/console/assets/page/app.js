@@ -11,13 +11,13 @@ import { ExpiredLogin } from "./expired.js";
 import { Instance } from "./instance.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
-import { Login } from "./login.js";
+import { Login, TokenForm } from "./login.js";
 import { Machine } from "./machine.js";
 import { Machines } from "./machines.js";
 import { MapPage } from "./map.js";
 import { outages } from "./outages.js";
 import { Overview } from "./overview.js";
-import { finishLogin } from "./person.js";
+import { finishLogin, hasLogin } from "./person.js";
 import { Register } from "./register.js";
 import { RemoteService } from "./remote.js";
 import { isRemote } from "./remotenames.js";
@@ -177,7 +177,8 @@ function App() {
   const { state, trouble, issuers } = useSession();
   if (state === "out" && issuers) return html`<${Login} />`;
   if (state !== "in") return html`
-    <main id="main"><p role="status">${state !== "unreachable" ? "Connecting to this replica …" : `No connection: ${trouble}. Trying again …`}</p></main>`;
+    <main id="main"><p role="status">${state !== "unreachable" ? "Connecting to this replica …" : `No connection: ${trouble}. Trying again …`}</p>
+      ${state === "unreachable" && hasLogin() && html`<${TokenForm} label="Use this token" />`}</main>`;
   return html`
     <${Header} />
     <${ExpiredLogin} />

@@ -11,6 +11,7 @@ import * as oidc from "./oidc.js";
 const LOGIN = "service-registry-login";
 const ATTEMPT = "service-registry-attempt";
 const LAST_ISSUER = "service-registry-issuer";
+const LAST_LOGOUT = "service-registry-logout";
 const POPUP = "popup."; // begins the state of a login in a popup
 const MARGIN_MS = 2_000; // a token is not sent in its last moments, as it could expire on the way
 const RETRY_MS = 5_000;
@@ -42,7 +43,7 @@ let trouble = ""; // why the last renewal failed
 // expired: null, or { issuer, trouble } while the person must log in again. Each refused write replaces the object.
 export const person = { expired: null, onRenewed: () => {} };
 export const expiryListeners = new Set();
-export const tabs = new BroadcastChannel(`service-registry ${location.pathname}`);
+const tabs = new BroadcastChannel(`service-registry ${location.pathname}`);
 
 export function useExpired() {
   useListener(expiryListeners);
@@ -57,9 +58,10 @@ function setExpired(expired) {
 
 // null ends the login of this tab.
 export function keepLogin(next) {
-  login = next;
+  const { tab = next && crypto.randomUUID(), logout = stored("localStorage", LAST_LOGOUT) } = login ?? {};
+  login = next && { ...next, tab, logout };
   trouble = "";
-  store("sessionStorage", LOGIN, next);
+  store("sessionStorage", LOGIN, login);
   if (!next) return;
   keepToken(next.token);
   store("localStorage", LAST_ISSUER, next.issuer.name);
@@ -67,7 +69,21 @@ export function keepLogin(next) {
 }
 
 export const hasLogin = () => Boolean(login);
-export const forgetIssuer = () => store("localStorage", LAST_ISSUER, null);
+export const isLoggedOut = () => Boolean(login) && login.logout !== stored("localStorage", LAST_LOGOUT);
+
+// A person logs out of all tabs, also of those that show another page now. A pasted token belongs to one tab.
+export function announceLogout() {
+  store("localStorage", LAST_ISSUER, null);
+  if (login) store("localStorage", LAST_LOGOUT, Math.random());
+}
+
+// False in a duplicate of a tab. It has a copy of the refresh token, and many issuers end a login whose refresh token
+// is used twice. After a reload, the former page may hold the lock for a moment.
+const ownsLogin = () =>
+  new Promise((tell) => {
+    const hold = () => new Promise(() => tell(true));
+    navigator.locks.request(login.tab, { signal: AbortSignal.timeout(1_000) }, hold).catch(() => tell(false));
+  });
 
 const ageMs = () => (Date.now() < login.issuedAt ? Infinity : Date.now() - login.issuedAt);
 const isOver = () => Boolean(login) && ageMs() >= login.lifeMs - MARGIN_MS;
@@ -128,8 +144,9 @@ export async function finishLogin() {
   const response = new URLSearchParams(location.search);
   const state = response.get("state");
   if (state === null || !(response.has("code") || response.has("error"))) {
-    await refresh();
-    if (isOver()) {
+    const isForeign = login && (isLoggedOut() || !(await ownsLogin()));
+    if (!isForeign) await refresh();
+    if (isForeign || isOver()) {
       keepLogin(null);
       keepToken("");
     }

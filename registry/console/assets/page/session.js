@@ -2,7 +2,7 @@
 
 import { Refused, ask, hasToken, keepToken, onUnknownToken, withToken } from "./api.js";
 import { HIDDEN, useListener } from "./dom.js";
-import { expiresEarly, forgetIssuer, hasLogin, keepLogin, leaveFor, loginByPopup, person, tabs, usualIssuer } from "./person.js";
+import { announceLogout, expiresEarly, hasLogin, isLoggedOut, keepLogin, leaveFor, loginByPopup, person, usualIssuer } from "./person.js";
 import { plainName } from "./remotenames.js";
 
 // state: "asking", "in", "out" (a token is needed), "unreachable"
@@ -68,8 +68,11 @@ export async function reloadIfRightsChanged() {
 }
 person.onRenewed = reloadIfRightsChanged; // the new token may have other groups
 
+// A person who may only see more than before keeps their form.
 function takeAccess(access) {
-  if (access.client !== session.access.client || String(access.discover) !== String(session.access.discover)) location.reload();
+  const { client, discover } = session.access;
+  const seesMore = hasLogin() && maySeeAny() && discover.every((pattern) => covers(access.discover, pattern));
+  if (access.client !== client || !(seesMore || String(access.discover) === String(discover))) location.reload();
   else become({ access });
 }
 
@@ -108,16 +111,14 @@ export async function logInAgain(issuer) {
   takeAccess(body);
 }
 
-// A person logs out of all tabs. A pasted token belongs to one tab.
 export function logOut() {
-  if (hasLogin()) tabs.postMessage({ isLogout: true });
+  announceLogout();
   leave();
 }
-tabs.addEventListener("message", ({ data }) => data.isLogout && hasLogin() && leave());
+for (const event of ["storage", "pageshow"]) addEventListener(event, () => isLoggedOut() && leave());
 
 // Nothing that the token has shown stays in this tab: neither in memory nor in the address.
 function leave() {
-  forgetIssuer();
   keepLogin(null);
   keepToken("");
   history.replaceState(null, "", "#/");

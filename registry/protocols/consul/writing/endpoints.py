@@ -10,7 +10,7 @@ from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
 from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import may, seen_by
+from registry.http.guard import may, seen_by, signed
 from registry.http.mounts import Route, RouteHandler
 from registry.http.reading import explanations, parse
 from registry.http.request import Request
@@ -333,7 +333,8 @@ def _text_option(request: Request, option: str, max_length: int) -> str:
 def _maintenance(request: Request) -> tuple[bool, str]:
     """Read whether a maintenance is to be on, and its reason."""
     is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
-    return is_on, _text_option(request, "reason", limits.MAX_REASON_LENGTH)
+    reason = _text_option(request, "reason", limits.MAX_REASON_LENGTH)
+    return is_on, signed(request, reason)
 
 
 def _describe(request: Request, service: services.SentService) -> None:

@@ -93,3 +93,4 @@ async def test_the_history_names_the_person_behind_an_order():
 
             history = await api.get("/services/shop/history", person())
             assert f"by company~{name}" in history.body.decode()
+            assert reason in history.body.decode()

@@ -1,6 +1,7 @@
 """People get the permissions of their groups, under their own names."""
 
 import time
+from urllib.parse import unquote
 
 import pytest
 
@@ -8,6 +9,7 @@ from bench.launchers.issuer import CLUSTER, URL, admit, trusting
 from registry.errors import UnknownToken
 from registry.http.access import token_file
 from registry.http.access.grants import Right
+from registry.support.wording.redaction import redact
 
 
 def issuer(more='client_id = "registry"'):
@@ -95,6 +97,13 @@ def test_the_issuer_names_the_claims():
         admit(gate, token(email="a@b"))
     with pytest.raises(UnknownToken, match="has not verified"):
         admit(gate, token(**claims, email_verified=False))
+
+
+@pytest.mark.parametrize("name", ["ann@example.com", "urn:ann@example.com"])
+def test_no_name_is_hidden_as_a_secret(name):
+    client = admit(trusting(issuer() + TEAMS), token(preferred_username=name)).name
+
+    assert unquote(redact(client)) == f"company~{name}"
 
 
 def test_an_issuer_of_programs_goes_by_the_subject_as_before():
