@@ -103,8 +103,8 @@ _MAKE_ROOM = (
     " larger volume"
 )
 _REACH_ISSUER = (
-    "check the issuer's address in the tokens file, and let the replica reach it or the"
-    " API server; it tries again by itself. See"
+    "check the issuer's address and ca_file in the tokens file, and let the replica"
+    " reach it or the API server; it tries again by itself. See"
     " docs/operations/service-accounts.md#keys"
 )
 _MORE_FILES = (

@@ -126,7 +126,8 @@ def test_commands_renew_the_login_together_after_an_outage_of_the_issuer(site):
     site.log_in()
     _let_expire()
     site.set(is_down=True)
-    assert "cannot be reached" in site.run("services").stderr
+    down = site.run("services")
+    assert (down.returncode, "cannot be reached" in down.stderr) == (3, True)
     assert site.run("login").returncode == 3
     site.set()
 
@@ -136,6 +137,17 @@ def test_commands_renew_the_login_together_after_an_outage_of_the_issuer(site):
         assert [ended(one).returncode for one in started] == [0, 0, 0]
     _let_expire()
     assert site.run("services").returncode == 0
+
+
+def test_a_live_view_says_when_the_login_has_ended(site):
+    site.set(life_s=SHORT_S, renews=False)
+    site.log_in()
+
+    with site.start("watch", "shop") as watch:
+        said = watch.stderr.readline()
+        watch.kill()
+
+    assert "your login has expired" in said
 
 
 def test_a_token_wins_and_programs_never_use_the_login(site):
@@ -300,21 +312,27 @@ async def test_the_console_renews_a_login_until_the_person_leaves_the_group(site
 async def test_an_expired_login_is_asked_for_again_and_the_form_stays(site):
     site.set(renews=False)
     async with _browsing() as page:
-        await _log_in(page, f"{site.urls[0]}/#/services/shop/shop")
-        await page.until_has(LIVE)
-        await page.click("button", "Drain")
-        await page.write("typed in time", into="dialog [name=reason]")
+        await _log_in(page, f"{site.urls[0]}/#/register")
+        for field, text in {
+            "name": "shop-new",
+            "host": "10.0.0.2",
+            "port": "80",
+        }.items():
+            await page.write(text, into=f"[name={field}]")
+        await page.click("form.form button.main")
+        await page.until_has("dialog", "Register it")
         await _let_pass(page, 600)
         await page.click("#expired button", "Not now")
-        await page.click("dialog button.main", "Drain")
+        await page.click("dialog button", "Register it")
         await page.until_shows("Not done: your login has expired")
 
         await page.click("#expired button.main")
         await page.until_gone("#expired")
-        await page.click("dialog button.main", "Drain")
-        await page.until_gone("dialog")
+        await page.click("form.form button.main")
+        await page.click("dialog button", "Register it")
+        await page.until("location.hash.includes('shop-new')")
         await page.until_has(LIVE)
-    assert f"by {ALICE}: typed in time" in _history(site)
+    assert site.ask("/services/shop-new?consistent")["instances"]
 
 
 async def test_a_token_can_be_pasted_while_the_issuer_is_down(site):

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
 from typing import Any, cast
@@ -89,7 +89,7 @@ SILENT = "it does not answer"
 PAGE = 1000
 MAX_PAGES = 1000
 LOGIN_PATH = "/access/login"
-# In a command's memory: True if it may use a saved login, and has yet to look for one.
+# In a command's memory: True if it may use a saved login.
 _MAY_USE_LOGIN = "may use a login"
 
 
@@ -127,7 +127,7 @@ def target_options[F: Callable[..., object]](
             return command(**values)
         except CommandFailed as error:
             url = login_files.typed_url() or str(values["url"])
-            raise _explained(error, url, uses_login=uses_login) from None
+            raise _explained(error, url) from None
 
     with_output = output_option(cast(F, checked))
     with_files = login_files.add_options(with_output, has_ca_option=has_ca_option)
@@ -151,7 +151,7 @@ def program_options[F: Callable[..., object]](
     return target_options(command, has_ca_option=has_ca_option, uses_login=False)
 
 
-def _explained(error: CommandFailed, url: str, *, uses_login: bool) -> CommandFailed:
+def _explained(error: CommandFailed, url: str) -> CommandFailed:
     """Add what a person needs to know about a missing leader or a missing token."""
     if is_for_programs():
         return error
@@ -165,8 +165,12 @@ def _explained(error: CommandFailed, url: str, *, uses_login: bool) -> CommandFa
     if not is_explained:
         error = error.with_hint(GIVE_A_TOKEN)
     with suppress(*FAILURES, CommandFailed):
-        if uses_login and _login_options(parse_urls(url)[0]).issuers:
-            return error.with_hint(f"or log in: {login_files.command_line('login')}")
+        if _login_options(parse_urls(url)[0]).issuers:
+            return error.with_hint(
+                f"or log in: {login_files.command_line('login')}"
+                if _command_memory()[_MAY_USE_LOGIN]
+                else "it can run unattended, so it never uses `registry login`"
+            )
     return error
 
 
@@ -223,9 +227,10 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
         token = Authorization(known, former=memory.get("token"))
     except ValueError as error:
         raise WrongSetting(str(error)) from None
-    memory["token"] = token
     # A command's first addresses are those that the user has named.
-    if memory.pop(_MAY_USE_LOGIN, False) and not token.has_token and _use_login(known):
+    may_log_in = "token" not in memory and memory.get(_MAY_USE_LOGIN)
+    memory["token"] = token
+    if may_log_in and not token.has_token and _use_login(known):
         return authorization_for(known)
     return token
 
@@ -236,18 +241,26 @@ def allow_login(is_allowed: bool) -> None:
 
 
 def _use_login(urls: list[str]) -> bool:
-    """Use the login that was saved for these addresses. False if there is none."""
+    """Use the login that was saved for these addresses. False if there is none.
+
+    Raises CommandFailed if it has expired.
+    """
     # Imported here, as a command with a token does not need it.
     from registry.commands.login import saved
 
     if not urls or (login := saved.find(urls)) is None:
         return False
+    if own_replica.admin_socket(own_replica.settings(), urls[0]):
+        return False
     in_use = saved.LoginInUse(login, lambda url: _login_options(url).cluster)
-    if (
-        in_use.is_due()
-    ):  # Renew it now, or a slow issuer would look like a slow replica.
+    # Renew it now, or a slow issuer would look like a slow replica.
+    if login.is_due() or login.has_expired():
         with suppress(*FAILURES):
-            in_use.header(urls[0])
+            try:
+                in_use.header(urls[0])
+            except saved.LoginExpired as expired:
+                raise expired.failure from None
+    in_use.on_expiry = cache(lambda why: say(f"registry: {why}", err=True))
     click.get_current_context().with_resource(credentials.saved_login(in_use.header))
     return True
 

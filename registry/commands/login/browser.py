@@ -62,6 +62,7 @@ def response_to(url: str, *, may_open: bool) -> dict[str, str]:
         except OSError as error:
             note(
                 f"Port {PORT} is not free ({error.strerror}), so you must paste below."
+                " Does another `registry login` still wait?"
             )
         else:
             listener.responses = responses

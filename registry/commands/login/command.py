@@ -85,7 +85,7 @@ def login(url: str, output: str, name: str | None, no_browser: bool) -> None:
 def logout(url: str, output: str, is_for_all: bool) -> None:
     """Delete your saved login, and ask the issuer to revoke it.
 
-    Your browser stays logged in at the issuer.
+    Some issuers, such as Keycloak, then end your browser's session, too.
 
     \b
     Example:

@@ -24,7 +24,6 @@ from registry.commands.arguments.login_files import to_copy
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.login import provider
 from registry.commands.login.provider import Provider, Tokens
-from registry.commands.printing.output import note
 from registry.support.names.addresses import is_loopback
 from registry.wire.login import LoginIssuer
 
@@ -51,9 +50,20 @@ class Login(msgspec.Struct, frozen=True):
         age_s = time.time() - self.tokens.issued_s
         return age_s if age_s >= 0 else inf
 
+    def has_expired(self) -> bool:
+        return self.age_s() >= self.tokens.life_s - MARGIN_S
+
     def is_due(self) -> bool:
         """True if the ID token can be renewed, and half its life is over."""
         return bool(self.tokens.refresh_token) and self.age_s() > self.tokens.life_s / 2
+
+
+class LoginExpired(ConnectionError):
+    """No request can be sent. A live view treats it like a lost connection."""
+
+    def __init__(self, failure: CommandFailed) -> None:
+        super().__init__(failure.message)
+        self.failure = failure
 
 
 class _File(msgspec.Struct):
@@ -123,13 +133,14 @@ class LoginInUse:
         self._login, self._cluster_at = login, cluster_at
         self._lock = Lock()
         self._retry_s = -inf
+        # Gets the reason, which a live view would not show by itself.
+        self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
-        self._has_warned = False
         # A named address leads to another cluster, and so do those that it advertises.
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:
-        """Return the header for a replica, or none. Raises like ``cluster_at``."""
+        """Return the header for a replica, or none. Raises OSError or LoginExpired."""
         is_ambiguous = is_loopback(urlsplit(url).hostname or "")
         if is_ambiguous and self._cluster_at(url) != self._login.cluster:
             self._is_elsewhere |= url in self._login.urls
@@ -137,21 +148,18 @@ class LoginInUse:
         if self._is_elsewhere:
             return {}
         with self._lock:
-            if self.is_due():
+            if self._login.is_due() and time.monotonic() >= self._retry_s:
                 self._renew()
-            if self._login.age_s() < self._login.tokens.life_s - MARGIN_S:
+            if not self._login.has_expired():
                 return {"Authorization": f"Bearer {self._login.tokens.id_token}"}
-            if not self._has_warned:
-                self._has_warned = True
-                note(
-                    f"registry: your login has expired, and {self._trouble}; run"
-                    f" {to_copy('login')}"
-                )
-            return {}
-
-    def is_due(self) -> bool:
-        """True if the next header must wait for the issuer."""
-        return self._login.is_due() and time.monotonic() >= self._retry_s
+            why = f"your login has expired, and {self._trouble}"
+            failure = (
+                Unavailable(f"{why}; try later, or use a token")
+                if self._login.tokens.refresh_token
+                else CommandFailed(f"{why}; run {to_copy('login')}")
+            )
+            self.on_expiry(failure.message)
+            raise LoginExpired(failure)
 
     def _renew(self) -> None:
         try:
