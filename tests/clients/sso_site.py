@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -43,6 +44,20 @@ USUAL = {
     # It puts these claims into ID tokens, or signs them with an unpublished key.
     "wrong_claims": {},
     "has_wrong_key": False,
+}
+LATER_S = time.time() + 86_400
+# What the provider gets wrong, and a pattern for what the person then reads.
+FAULTS = {
+    "nonce": ({"wrong_claims": {"nonce": "other"}}, "nonce"),
+    "issuer": ({"wrong_claims": {"iss": "https://other.invalid"}}, r"\biss\b"),
+    "audience": ({"wrong_claims": {"aud": "other"}}, "audience"),
+    "signature": ({"has_wrong_key": True}, "signature is wrong"),
+    "clock": ({"wrong_claims": {"iat": LATER_S, "exp": LATER_S + 600}}, "the clocks"),
+    "group": ({"people": {"alice": person("alice", "guests")}}, "token: 'guests'"),
+    "size": (
+        {"people": {"alice": person("alice", *(f"{n:036}" for n in range(200)))}},
+        "too many groups for the token",
+    ),
 }
 
 
@@ -136,6 +151,16 @@ class SsoSite:
         done = self.run(*arguments, SERVICE_REGISTRY_TOKEN=ADMIN)
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    def refusals(self):
+        return self.ask("/audit?kind=refusal")["records"]
+
+    def history(self):
+        return json.dumps(self.ask("/services/shop/history?consistent"))
+
+    def set_policy(self, strategy):
+        with self.start("policy", "shop", "set", "-") as process:
+            return ended(process, json.dumps({"balancing": {"policy": strategy}}))
 
     def log_in(self, name="alice", change=lambda address: address):
         """Run `registry login` as over ssh: paste the address that does not load."""
