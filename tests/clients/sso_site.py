@@ -1,6 +1,7 @@
 """Three replicas with TLS and tokens, and the OpenID provider of their people."""
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -74,6 +75,8 @@ class SsoSite:
         self.issuer = f"https://{LOOPBACK}:{port}"
         tokens.write_text(self._tokens())
         self.settings = {
+            # The test itself trusts the CA by this variable, but no replica may.
+            "SSL_CERT_FILE": os.devnull,
             "SERVICE_REGISTRY_TOKENS_FILE": str(tokens),
             "SERVICE_REGISTRY_TLS_CERT_FILE": str(tls.cert_file),
             "SERVICE_REGISTRY_TLS_KEY_FILE": str(tls.key_file),
@@ -105,8 +108,8 @@ class SsoSite:
         return next(one for one in blocks if text in one).replace("'", "")
 
     def _tokens(self):
-        """The manual's file, with this provider's address."""
-        url = f'url = "{self.issuer}"'
+        """The manual's file, with this provider's address and CA."""
+        url = f'url = "{self.issuer}"\nca_file = "{self.authority.ca_file}"'
         manual = re.sub(r'url = ".*?"', url, self._block("toml", "[[issuer]]"))
         admin = token_file.entry("ops", {}, admin=True, backup=True) % _ADMIN_DIGEST
         return manual + admin

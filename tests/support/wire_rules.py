@@ -7,13 +7,11 @@ from tests.support.import_rules import Module
 
 # Its structs are messages between its own processes.
 DEMO = "registry/commands/get_started/dev/demo/"
-# These read an OpenID provider's responses and a file, and no answer of a replica.
-LOGIN = ("registry/commands/login/provider.py", "registry/commands/login/saved.py")
 
 
 def commands_define_no_structs(module: Module) -> list[str]:
     """A command reads an answer as the struct that the handler has built."""
-    if not module.within(("registry/commands/",)) or module.within((DEMO, *LOGIN)):
+    if not module.within(("registry/commands/",)) or module.within((DEMO,)):
         return []
     return [
         f"{module.path}:{node.lineno} defines {node.name}: use a type of registry.wire"

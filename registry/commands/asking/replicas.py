@@ -145,8 +145,8 @@ def program_options[F: Callable[..., object]](
 ) -> F:
     """Like ``target_options``, for a program that may run unattended.
 
-    It never uses a saved login: it would act as the person who has started it, and fail
-    when that person's login ends.
+    Such a program never uses a saved login. Otherwise it would act in a person's name,
+    and fail when that person's login ends.
     """
     return target_options(command, has_ca_option=has_ca_option, uses_login=False)
 
@@ -268,14 +268,14 @@ def _use_login(urls: list[str]) -> bool:
 def _login_options(url: str) -> LoginOptions:
     """Ask one replica, without a token. Raises one of FAILURES."""
     answer = JsonAnswer.of(
-        *request(url, "GET", LOGIN_PATH, token=None, timeout_s=BETTER_ANSWER_S)
+        *request(url, "GET", LOGIN_PATH, token=None, timeout_s=ANSWER_TIMEOUT_S)
     )
     if answer.status in UNAVAILABLE:
         raise ConnectionError(answer.problem())
     try:
         return answer.read(LoginOptions)
     except Unavailable:  # It is an older replica, or another program.
-        return LoginOptions("", [])
+        return LoginOptions("unknown", [])
 
 
 # -- why it takes long

@@ -80,7 +80,7 @@ def response_to(url: str, *, may_open: bool) -> dict[str, str]:
             return responses.get(timeout=WAIT_S)
         except Empty:
             raise CommandFailed(
-                f"nobody logged in for {WAIT_S // 60} minutes"
+                f"the login was not finished within {WAIT_S // 60} minutes"
             ) from None
 
 

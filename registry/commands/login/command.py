@@ -10,6 +10,7 @@ import click
 from registry.client import credentials
 from registry.client.asking.addresses import URL_SETTING
 from registry.commands.arguments.login_files import typed_url
+from registry.commands.asking import own_replica
 from registry.commands.asking.replicas import (
     LOGIN_PATH,
     PAUSE_S,
@@ -26,6 +27,7 @@ from registry.support.names.addresses import is_loopback
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Access
 from registry.wire.login import LoginIssuer, LoginOptions
+from registry.wire.saved_logins import Login
 
 # A replica fetches an issuer's new key within this time.
 KEYS_WAIT_S = 12
@@ -48,6 +50,11 @@ def login(url: str, output: str, name: str | None, no_browser: bool) -> None:
       registry login --url https://registry.example.com
     """
     urls = parse_urls(url)
+    if own_replica.admin_socket(own_replica.settings(), urls[0]):
+        raise WrongSetting(
+            "commands here use the replica's socket, which has all permissions and"
+            " ignores a login; to act as yourself, give its host name in --url"
+        )
     for parts in map(urlsplit, urls):
         if parts.scheme != "https" and not is_loopback(parts.hostname or ""):
             raise WrongSetting(
@@ -61,7 +68,7 @@ def login(url: str, output: str, name: str | None, no_browser: bool) -> None:
     client = _access(urls, tokens.id_token).client
     with saved.changing() as logins:
         logins[:] = [one for one in logins if set(urls).isdisjoint(one.urls)]
-        new = saved.Login(urls, options.cluster, issuer, attempt.provider, tokens)
+        new = Login(urls, options.cluster, issuer, attempt.provider, tokens)
         logins.append(new)
     print_result(output, {"client": client, "urls": urls}, f"logged in as {client}")
     if not tokens.refresh_token:

@@ -1,7 +1,7 @@
 """Talks to an OpenID provider as a public client: the code flow with PKCE, and renewal.
 
 The replicas verify each ID token's signature, issuer, audience and times. This module
-checks what only the client knows: the state, the nonce, and who has responded.
+checks what only the client knows: the state, the nonce, and the responding issuer.
 """
 
 import json
@@ -21,40 +21,12 @@ from registry.client.asking.plain_http import FAILURES, read_answer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.support.outbound import client_tls
 from registry.wire.login import MAX_TOKEN_CHARS, LoginIssuer
+from registry.wire.openid import IdClaims, Provider, TokenResponse
+from registry.wire.saved_logins import Tokens
 
 TIMEOUT_S = 5.0
 MAX_DOCUMENT_BYTES = 1024 * 1024
 _SHOWN_CHARS = 300
-
-
-class Provider(msgspec.Struct, frozen=True):
-    """The parts of a discovery document that a login needs."""
-
-    issuer: str
-    authorization_endpoint: str
-    token_endpoint: str
-    revocation_endpoint: str = ""
-
-
-class Tokens(msgspec.Struct, frozen=True):
-    """A provider's tokens. Their times are by this machine's clock."""
-
-    id_token: str
-    # Empty if the login cannot be renewed.
-    refresh_token: str
-    issued_s: float
-    life_s: float
-
-
-class _Response(msgspec.Struct):
-    id_token: str
-    refresh_token: str = ""
-
-
-class _Claims(msgspec.Struct):
-    iat: float
-    exp: float
-    nonce: str = ""
 
 
 class Attempt:
@@ -117,9 +89,9 @@ def revoke(provider: Provider, client_id: str, tokens: Tokens) -> None:
         _send(provider.revocation_endpoint, form | {"token_type_hint": "refresh_token"})
 
 
-def _get_tokens(provider: Provider, form: Mapping[str, str]) -> tuple[Tokens, _Claims]:
+def _get_tokens(provider: Provider, form: Mapping[str, str]) -> tuple[Tokens, IdClaims]:
     now_s = time.time()
-    got = _parse(_send(provider.token_endpoint, form), _Response)
+    got = _parse(_send(provider.token_endpoint, form), TokenResponse)
     if len(got.id_token) > MAX_TOKEN_CHARS:
         raise CommandFailed(
             f"the token has {len(got.id_token)} characters, but the limit is"
@@ -128,7 +100,7 @@ def _get_tokens(provider: Provider, form: Mapping[str, str]) -> tuple[Tokens, _C
         )
     try:
         _, payload, _ = got.id_token.split(".")
-        claims = _parse(urlsafe_b64decode(payload + "=="), _Claims)
+        claims = _parse(urlsafe_b64decode(payload + "=="), IdClaims)
     except ValueError:
         raise CommandFailed("the issuer's ID token is not a signed JWT") from None
     refresh_token = got.refresh_token or form.get("refresh_token", "")

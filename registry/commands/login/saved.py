@@ -1,9 +1,9 @@
 """Keeps a person's logins in a file, renews them, and decides which replicas get one.
 
 A command uses a login only if it names no other addresses than `registry login` did.
-It learns all further addresses from those replicas. TLS proves who is at a name, but a
-forwarded port leads to another cluster each day. So a replica at a loopback address
-must first say which cluster it belongs to.
+It learns all further addresses from those replicas. TLS ties a host name to one
+cluster, but a forwarded port can lead to another cluster tomorrow. So a replica at a
+loopback address must first name its cluster.
 """
 
 import fcntl
@@ -14,48 +14,23 @@ from contextlib import contextmanager, suppress
 from math import inf
 from pathlib import Path
 from threading import Lock
-from typing import Literal
 from urllib.parse import urlsplit
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.commands.arguments.login_files import to_copy
-from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.login import provider
-from registry.commands.login.provider import Provider, Tokens
+from registry.config.rules import state_directory
 from registry.support.names.addresses import is_loopback
-from registry.wire.login import LoginIssuer
+from registry.wire.saved_logins import VERSION, Login, LoginFile
 
 # The oldest login is dropped first.
 MAX_LOGINS = 100
-# A token is not sent in its last seconds, as it could expire on the way.
-MARGIN_S = 2.0
 # The pause after a renewal that could not reach the issuer.
 RETRY_S = 30.0
 LOCK_WAIT_S = 4 * provider.TIMEOUT_S
-
-
-class Login(msgspec.Struct, frozen=True):
-    """The login for the replicas at ``urls``. No two logins share an address."""
-
-    urls: list[str]
-    cluster: str
-    issuer: LoginIssuer
-    provider: Provider
-    tokens: Tokens
-
-    def age_s(self) -> float:
-        """Return the age of the ID token; infinite if the clock was set back."""
-        age_s = time.time() - self.tokens.issued_s
-        return age_s if age_s >= 0 else inf
-
-    def has_expired(self) -> bool:
-        return self.age_s() >= self.tokens.life_s - MARGIN_S
-
-    def is_due(self) -> bool:
-        """True if the ID token can be renewed, and half its life is over."""
-        return bool(self.tokens.refresh_token) and self.age_s() > self.tokens.life_s / 2
 
 
 class LoginExpired(ConnectionError):
@@ -66,15 +41,12 @@ class LoginExpired(ConnectionError):
         self.failure = failure
 
 
-class _File(msgspec.Struct):
-    version: Literal[1]
-    logins: list[Login]
-
-
 def file() -> Path:
-    home = os.environ.get("XDG_STATE_HOME", "")
-    folder = home if os.path.isabs(home) else os.path.expanduser("~/.local/state")
-    return Path(folder, "service-registry", "logins.json")
+    """Raises WrongSetting. The state directory itself may hold a replica's data."""
+    try:
+        return state_directory(os.environ) / "login" / "logins.json"
+    except ValueError:
+        raise WrongSetting("set HOME, as logins are saved below it") from None
 
 
 def read() -> list[Login]:
@@ -83,8 +55,9 @@ def read() -> list[Login]:
         with file().open("rb") as source:
             # Under sudo, the home may be that of another user.
             if os.fstat(source.fileno()).st_uid == os.geteuid():
-                return msgspec.json.decode(source.read(), type=_File).logins
-    except OSError, msgspec.DecodeError:
+                stored = msgspec.json.decode(source.read(), type=LoginFile)
+                return stored.logins if stored.version == VERSION else []
+    except OSError, msgspec.DecodeError, WrongSetting:
         pass
     return []
 
@@ -106,7 +79,7 @@ def changing() -> Iterator[list[Login]]:
             path.with_suffix(".new").unlink(missing_ok=True)
             with open(path.with_suffix(".new"), "xb", opener=_privately) as new:
                 yield logins
-                new.write(msgspec.json.encode(_File(1, logins[-MAX_LOGINS:])))
+                new.write(msgspec.json.encode(LoginFile(VERSION, logins[-MAX_LOGINS:])))
             os.replace(new.name, path)
     except OSError as error:
         raise Unavailable(f"{path} cannot be written: {error.strerror}") from None

@@ -4,6 +4,7 @@ import { refusal, request } from "./page/api.js";
 
 const SILENT_MS = 40_000; // the server sends something every 15 s
 const MAX_WAIT_MS = 10_000;
+const RESUME_MS = 1_000;
 
 export class Picture {
   // query: the query of GET /events, such as "?service=shop"; empty for all services.
@@ -30,18 +31,28 @@ export class Picture {
       try {
         await this.follow();
         this.trouble = "";
-        // The replica ends a stream before its token expires. That is no outage, unless the next stream fails.
-        if (Date.now() - began > 5_000) continue;
       } catch (error) {
         this.trouble = error.message;
         this.isRefused = error.code === "not_permitted";
         if (error.code === "login_expired") wait = 500; // nothing was sent, so no replica needs the rest
       }
-      if (Date.now() - began > 5_000) wait = 500;
-      this.isLive = false;
-      this.tell();
+      if (Date.now() - began > 5_000) {
+        wait = 500;
+        // The replica ends a stream before its token expires. That is no outage if the next stream delivers at once.
+        if (!this.trouble) {
+          const { heardAt } = this;
+          setTimeout(() => this.heardAt === heardAt && this.lose(), RESUME_MS);
+          continue;
+        }
+      }
+      this.lose();
       await new Promise((done) => setTimeout(done, wait * (0.5 + Math.random())));
     }
+  }
+
+  lose() {
+    this.isLive = false;
+    this.tell();
   }
 
   end() {

@@ -173,7 +173,7 @@ export async function finishLogin() {
 }
 
 // Call it directly from a click. Returns a login, which is not kept yet. An issuer's page can cut the popup's tie to
-// this tab, so the response comes by a channel, and nobody can tell whether the popup was closed.
+// this tab, so the response comes by a channel, and this tab cannot tell whether the popup was closed.
 export async function loginByPopup(issuer) {
   const popup = open("", "_blank", "popup,width=520,height=720");
   if (!popup) throw new Error("the browser has blocked the window for the login");

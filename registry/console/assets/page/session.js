@@ -45,7 +45,8 @@ export async function entered() {
 
 // A browser that has logged in before goes straight to its issuer, unless there is a refusal to show.
 async function offerLogins() {
-  const issuers = await ask("access/login").then(({ body }) => body.issuers, () => []);
+  const issuers = await ask("access/login").then(({ body }) => body.issuers, ({ status }) => status && status < 500 ? [] : null);
+  if (!issuers) return pause(RETRY_MS); // only an older replica's refusal means that there are none
   const usual = !session.trouble && usualIssuer(issuers);
   if (usual) await leaveFor(usual).then(() => pause(RETRY_MS), (error) => become({ trouble: error.message }));
   become({ issuers });

@@ -7,8 +7,10 @@ from urllib.parse import urljoin
 from tests.support.api.harness import running
 
 IMPORTED = re.compile(
-    rb"""(?:\bfrom|^import|\bimport\()\s*["']([^"'\s()]+)["']""", re.MULTILINE
+    rb"""(?:\bfrom|^import|\bimport\()\s*["']([^"'\s]+)["']""", re.MULTILINE
 )
+# From an error message of oauth4webapi.
+NO_IMPORT = b'obtained from "validateAuthResponse()"'
 
 
 async def test_the_page_loads_its_own_files_and_nothing_else() -> None:
@@ -25,7 +27,7 @@ async def test_the_page_loads_its_own_files_and_nothing_else() -> None:
                 assert answer.status == 200, path
                 if path.endswith(".js"):
                     assert b"from files.py" not in answer.body, path
-                    names = IMPORTED.findall(answer.body)
+                    names = IMPORTED.findall(answer.body.replace(NO_IMPORT, b""))
                     wanted += [urljoin(path, name.decode()) for name in names]
 
     assets = resources.files("registry.console") / "assets"

@@ -5,8 +5,9 @@ import time
 import pytest
 
 from registry.commands.login import saved
-from registry.commands.login.provider import Provider, Tokens
 from registry.wire.login import LoginIssuer
+from registry.wire.openid import Provider
+from registry.wire.saved_logins import Login, Tokens
 
 FORWARDED, MEMBER = "https://localhost:8100", "https://member.invalid:8100"
 # Format 1 of the file.
@@ -21,13 +22,13 @@ FILE = """{"version": 1, "logins": [{
 @pytest.fixture(autouse=True)
 def state_home(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    saved.file().parent.mkdir()
+    saved.file().parent.mkdir(parents=True)
 
 
 def in_use(clusters):
     issuer, provider = LoginIssuer(*"abcde"), Provider(*"abc")
     tokens = Tokens("id", "", time.time(), 300)
-    login = saved.Login([FORWARDED], "own", issuer, provider, tokens)
+    login = Login([FORWARDED], "own", issuer, provider, tokens)
     return saved.LoginInUse(login, clusters.__getitem__)
 
 
@@ -51,6 +52,13 @@ def test_a_login_is_found_only_for_its_own_addresses():
 
     assert saved.find(["https://b"]).tokens.id_token == "id"
     assert saved.find(["https://b", "https://c"]) is None
+
+
+def test_a_command_without_a_home_has_no_login(monkeypatch):
+    monkeypatch.delenv("XDG_STATE_HOME")
+    monkeypatch.delenv("HOME", raising=False)
+
+    assert saved.find([FORWARDED]) is None
 
 
 def test_a_damaged_file_is_replaced_by_a_private_one():
