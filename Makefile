@@ -81,7 +81,7 @@ help:
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
 	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
 	@echo "make metrics          write docs/reference/metrics.md"
-	@echo "make settings         write the manual's tables of settings and of the library's defaults"
+	@echo "make settings         write the manual's tables of settings, limits and the library's defaults"
 	@echo "make pictures         write the pictures of the console and the demo in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
 	@echo "make lock             pin the dependencies again"
@@ -370,6 +370,7 @@ metrics: $(VENV)/.installed
 
 settings: $(VENV)/.installed
 	$(PY) -m docs.generators.settings_page
+	$(PY) -m docs.generators.limits_page
 	$(PY) -m docs.generators.library_table
 
 pictures: $(VENV)/.installed-dev demo

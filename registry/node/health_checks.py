@@ -1,4 +1,4 @@
-"""Turns the settings of health checks into the objects that make them."""
+"""Builds the prober and its rules from the health check settings."""
 
 import ssl
 
@@ -53,15 +53,15 @@ def prober_of(
     )
 
 
-def max_probes() -> int:
-    """Return how many probes may run at once: a leader's checks, or opinions.
+def max_probes(soft_limit: int) -> int:
+    """Return how many probes may run at once, for checks or for second opinions.
 
-    They get three quarters of the files for checks. The rest is for the reserve on
-    top of this number, copies' ports, second tries and name servers. Kept connections
-    give way to probes. Workers raise no limit, since the leader probes by itself if
-    they fail.
+    They get three quarters of the file descriptors set aside for checks. The rest is
+    for reserve probes beyond this number, port probes of copies, retries and DNS. Idle
+    connections are closed to make room for probes. Workers do not raise the limit,
+    since the leader probes by itself if they fail.
     """
-    return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) * 3 // 4))
+    return min(MAX_AT_ONCE, max(1, for_checks(soft_limit) * 3 // 4))
 
 
 def kept_connections(soft_limit: int) -> int:

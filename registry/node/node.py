@@ -1,11 +1,11 @@
-"""One replica, from its settings to its end: ``serve``, ``run`` and ``RegistryNode``.
+"""The life cycle of one replica: ``serve``, ``run`` and ``RegistryNode``.
 
 Start: HTTP listens first, so that probes are answered while the disk is read. Then the
 replica recovers and joins the cluster. Stop: the replica reports that it is not ready,
-and hands leadership over while it still answers. Each answer announces the end of its
-connection, so that clients go elsewhere. When they have, or after some seconds, the
-replica accepts no new connections, finishes the requests in progress, and closes the
-log. A second signal ends the waiting for clients.
+and hands leadership over while it still answers. Each response announces that its
+connection closes, so that clients go elsewhere. When they have, or after some seconds,
+the replica accepts no new connections, finishes the requests in progress, and closes
+the log. A second signal ends the waiting for clients.
 """
 
 import asyncio
@@ -98,11 +98,11 @@ from registry.version import VERSION
 
 EXIT_OK = 0
 EXIT_START_REFUSED = 1
-# No exit code: the caller replaces the process by a new one.
+# Not a real exit code: the caller replaces the process with a new one.
 START_OVER = -1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
-# How many partly reachable instances the vitals name.
+# The most partly reachable instances that the vitals list.
 MAX_PARTLY_REACHABLE = 10
 
 log = structlog.get_logger()
@@ -165,7 +165,7 @@ async def _comes_first[T](event: asyncio.Event, other: asyncio.Future[T]) -> boo
 
 
 def _end_start(shipper: Shipper | None) -> NoReturn:
-    """End the process while it starts, which can take long with a large log.
+    """Exit during startup, which can take long with a large log.
 
     No client uses this replica yet, and it can be killed at any moment without a loss.
     """
@@ -180,7 +180,7 @@ async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None
     """Start one replica. If that is refused, log the reason and return None."""
     began_s = time.monotonic()
     log.info("Configuration in force", settings=in_force(config))
-    # Before the disk is read, as most objects of the process come from there.
+    # Tune the collector before the disk is read, which creates most of our objects.
     garbage.tune()
     try:
         node = RegistryNode(config, shipper)
@@ -224,7 +224,7 @@ class RegistryNode:
         self._shipper = shipper
         self._background: asyncio.Task[None] | None = None
 
-        # Libraries and files can be wrong. They come first, while nothing is open.
+        # Check libraries and files first, while there is nothing to close on failure.
         try:
             check_aiohttp()
             check_tls = health_checks.tls_of(config.health_check)
@@ -294,7 +294,7 @@ class RegistryNode:
             shared,
             guarded,
             self._check_settings,
-            health_checks.max_probes(),
+            health_checks.max_probes(read_limit()[0]),
             self.workers,
         )
         self.duties.monitor.prober_lag_s = self.workers.lag_s
@@ -307,7 +307,7 @@ class RegistryNode:
             steady_s=self.duties.steady_s,
         )
         self.duties.monitor.on_passed = self.routing.outliers.passed
-        # Where logs are shipped, an event counts as logged once it is on disk.
+        # If logs are shipped, an event counts as logged only once it is on disk.
         make_safe = None if shipper is None else shipper.make_safe
         events = CatalogEventLogger(
             shared, machine, make_safe, logs_registrations=logs.is_written("info")
@@ -319,7 +319,7 @@ class RegistryNode:
         replica.add_duty("left machines", LeftMachines(shared).run)
         replica.add_duty("catalog events", events.run)
 
-        # What others see of the replica: the protocols and the metrics.
+        # The external interfaces: the protocols and the metrics.
         self._context = self._make_context(shared)
         self._callers = CallerReporter(shared, self._context.lookups)
         self._token_use = UseReporter(shared, self.protection.gate, self.consensus)
@@ -363,7 +363,8 @@ class RegistryNode:
         try:
             await self._listen()
             self._background = asyncio.create_task(self._run_background_tasks())
-            # A replica that is ready without keys would fail the requests of pods.
+            # Without the issuers' keys, a ready replica would refuse the tokens of
+            # pods.
             await self._issuer_keys.wait_for_first()
             await self.replication.replica.start()
         except BaseException:
@@ -376,7 +377,7 @@ class RegistryNode:
         """Hand leadership over, let clients go elsewhere, and close everything.
 
         Clients have ``connection_drain_seconds`` for a last request on each connection,
-        unless ``hurry`` is set before, or there is no other replica for them.
+        unless ``hurry`` is set earlier, or there is no other replica to go to.
         """
         drain_s = self._config.connection_drain_seconds
         if (
@@ -385,7 +386,7 @@ class RegistryNode:
         ):
             drain_s = 0.0
         self.consensus.forget_view()
-        self.api.begin_stop()  # In the same turn, /ready turns to 503.
+        self.api.begin_stop()  # /ready returns 503 from this turn of the event loop on.
         self.duties.heartbeats.stop_waiting()
         await self.replication.replica.hand_over()
         await self.api.answer_last_requests(drain_s, hurry)
@@ -395,7 +396,7 @@ class RegistryNode:
         await self._stop_background_tasks()
 
     def reload(self, load: Callable[[], Config]) -> Reload:
-        """Return what SIGHUP does; ``load`` reads the settings again."""
+        """Return the handler for SIGHUP. ``load`` reads the settings again."""
         return Reload(
             self._config,
             load,
@@ -404,7 +405,10 @@ class RegistryNode:
         )
 
     def _renew_check_ca(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Runs in a thread. Raises ValueError if the file cannot be used."""
+        """Reload the CA file of health checks.
+
+        Runs in a thread. Raises ValueError if the file cannot be used.
+        """
         setup = check_worker.setup_of(self._config.health_check, self._worker_setup)
         tls = health_checks.tls_of(self._config.health_check)
 
@@ -435,7 +439,7 @@ class RegistryNode:
             await frontend.stop()
 
     async def _run_background_tasks(self) -> None:
-        """Run everything that goes on from the start to the stop.
+        """Run the tasks that last for the replica's whole life.
 
         The process ends if one of the tasks fails. Otherwise the replica would look
         healthy, but no longer end leases, count calls, or notice new certificates.
@@ -465,7 +469,10 @@ class RegistryNode:
         return http_bytes + (xds.memory.used if xds else 0)
 
     async def _observe(self) -> None:
-        """No answer depends on these tasks, so a defect in them stops no replica."""
+        """Run the non-essential tasks, whose failure does not stop the replica.
+
+        No response depends on them.
+        """
         context, xds = self._context, self._xds_pool()
         connections = ConnectionMemory(
             self.replication.memory_limit_bytes,

@@ -1,8 +1,10 @@
-"""docs/reference/http-api.md lists the errors that clients get, and all routes."""
+"""The reference lists the errors that clients get, and all routes."""
 
 import re
 
+from registry import errors
 from registry.errors import RegistryError
+from registry.http.connections.connection import HeadTooLarge
 from registry.protocols.native.api import ENDPOINTS
 from registry.protocols.native.problems import leaves
 from tests.support.pages import TOP
@@ -32,13 +34,24 @@ def told() -> set[tuple[str, str, bool]]:
 
 def test_the_page_lists_every_error_with_its_status() -> None:
     """A client's author finds each code there."""
-    errors = {
+    known = {
         (str(kind.status), kind.code, kind.retry_safe)
         for kind in leaves(RegistryError)
         if kind.code != VARIES
     }
 
-    assert told() == errors | {BY_HTTP}
+    assert told() == known | {BY_HTTP}
+
+
+def test_the_page_of_limits_has_each_refusal_at_a_limit() -> None:
+    text = (TOP / "docs/reference/limits.md").read_text()
+    named = set(re.findall(r"\b(\d{3}) `(\w+)`", text))
+    at_limits = [errors.BodyTooLarge, HeadTooLarge, errors.BodyTimeout, errors.DiskLow]
+    at_limits += [errors.Overloaded, errors.TooManyRequests, errors.TooManyWatchers]
+    at_limits += leaves(errors.CatalogFull)
+
+    assert named <= {(str(kind.status), kind.code) for kind in leaves(RegistryError)}
+    assert {(str(kind.status), kind.code) for kind in at_limits} <= named
 
 
 def test_the_page_names_every_path() -> None:
