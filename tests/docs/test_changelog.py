@@ -23,3 +23,7 @@ def test_only_the_newest_release_may_lack_a_date() -> None:
     assert re.fullmatch(rf"{version} \(({date}|not released)\)", newest)
     for title in older:
         assert re.fullmatch(rf"{version} \({date}\)", title)
+
+
+def test_it_has_only_the_last_two_versions() -> None:
+    assert len(RELEASES) == 2, "move the steps to docs/operations/older-versions.md"

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from registry.commands.get_started.manual.moved import MOVED
 from registry.commands.get_started.manual.pages import Manual
 from tests.support.pages import TOP
 
@@ -16,6 +17,14 @@ def test_a_released_citation_leads_to_a_page(citation: str) -> None:
     path, _, anchor = citation.partition("#")
     page, text = manual.find(citation)
 
-    assert manual.page(path).part(anchor), "a browser needs the file and the heading"
+    assert manual.page(MOVED.get(path, path)).part(anchor), "the site needs the heading"
     assert page.path in ("docs/index.md", *manual.contents)
     assert text.startswith("##" if anchor else "# ")
+
+
+@pytest.mark.parametrize("version", ["020", "030", "040", "050", "060"])
+@pytest.mark.parametrize("step", ["before-you-upgrade-to", "when-you-finalize"])
+def test_upgrade_steps_are_found_under_the_changelog(step: str, version: str) -> None:
+    _, text = Manual(TOP).find(f"CHANGELOG.md#{step}-{version}")
+
+    assert ".".join(version) in text.splitlines()[0]

@@ -11,7 +11,8 @@ from aiohttp.test_utils import TestServer
 from markdown_it import MarkdownIt
 
 from bench.launchers.browser import browsing
-from docs.generators.site.building import BrokenManual, build, on_site
+from docs.generators.site.building import BrokenManual, address_of, build
+from registry.commands.get_started.manual.moved import MOVED
 from registry.commands.get_started.manual.pages import Manual
 from tests.docs.questions import (
     EVERYDAY_QUESTIONS,
@@ -61,10 +62,6 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def address_of(path: str) -> str:
-    return on_site(path).removeprefix("docs/").replace(".md", ".html")
-
-
 def worker_of(site: Path) -> str:
     (worker,) = site.glob("assets/javascripts/workers/search.*.js")
     return f"/{worker.relative_to(site)}"
@@ -112,6 +109,20 @@ async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
     assert unanswered(found) == {}
     assert len(everyday_misses(found)) <= MAX_EVERYDAY_MISSES
     assert page.complaints == []
+
+
+async def test_a_former_address_leads_to_the_same_heading(site: Path) -> None:
+    app = web.Application()
+    app.router.add_static("/manual/", site)
+    async with TestServer(app) as server, browsing(width=1280, height=900) as page:
+        await page.open(str(server.make_url("/manual/backups.html#every-hour")))
+        await page.until("document.querySelector(':target')?.id === 'every-hour'")
+        path = await page.tell("location.pathname")
+
+    assert path == "/manual/operations/backups.html"
+    assert [
+        former for former in MOVED if not (site / address_of(former)).exists()
+    ] == []
 
 
 @pytest.mark.parametrize("link", ["missing.md", "one.md#missing"])

@@ -1,4 +1,4 @@
-"""Notes on older versions belong in the changelog, and on the page about upgrades."""
+"""Notes on older versions belong in the changelog, and on the pages about upgrades."""
 
 import pytest
 
@@ -12,6 +12,7 @@ from tests.support.version_notes import VERSION_NOTE
 # Pages or sections whose subject is versions.
 HOMES = {
     "operations/upgrades.md",
+    "operations/older-versions.md",
     "internals/catalog.md#schemas",
     "internals/raft.md#upgrades",
     "internals/development.md#the-manual",

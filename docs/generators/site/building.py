@@ -16,16 +16,30 @@ import click
 import yaml
 
 from registry.commands.get_started.manual import vocabulary
-from registry.commands.get_started.manual.pages import CONTENTS, LINK, Manual, Page
+from registry.commands.get_started.manual.moved import MOVED
+from registry.commands.get_started.manual.pages import (
+    CHANGELOG,
+    CONTENTS,
+    LINK,
+    REDIRECT,
+    Manual,
+    Page,
+)
 
 TOP = Path(__file__).parents[3]
 GENERATOR = TOP / ".venv/docs/bin/zensical"
 SETTINGS = Path(__file__).with_name("settings.yaml")
 SEARCH = Path(__file__).with_name("search.js")
 BUILD_S = 300.0
-CHANGELOG = "CHANGELOG.md"
 # A site holds only what is in docs/.
 CHANGELOG_ON_SITE = "docs/reference/changelog.md"
+# The script keeps the anchor, which a refresh would drop.
+FORWARDING = """<!doctype html>
+<meta charset="utf-8">
+<title>Moved</title>
+<script>location.replace("{address}" + location.hash)</script>
+This page has moved to <a href="{address}">{address}</a>.
+"""
 
 
 class BrokenManual(Exception):
@@ -56,6 +70,9 @@ def build(site: Path, top: Path = TOP) -> None:
             raise BrokenManual(findings)
         (worker,) = copy.glob("site/assets/javascripts/workers/search.*.js")
         worker.write_text(f"{worker.read_text()}\n{search_script()}")
+        for former, path in MOVED.items():
+            forwarding = FORWARDING.format(address=address_of(path))
+            (copy / "site" / address_of(former)).write_text(forwarding)
         shutil.rmtree(site, ignore_errors=True)
         shutil.copytree(copy / "site", site)
 
@@ -70,6 +87,10 @@ def on_site(path: str) -> str:
     return path.replace(CHANGELOG, CHANGELOG_ON_SITE)
 
 
+def address_of(path: str) -> str:
+    return on_site(path).removeprefix("docs/").replace(".md", ".html")
+
+
 def for_site(page: Page) -> str:
     def relinked(link: re.Match[str]) -> str:
         target = page.target(link[2])
@@ -78,7 +99,7 @@ def for_site(page: Page) -> str:
         folder = posixpath.dirname(on_site(page.path))
         return f"[{link[1]}]({posixpath.relpath(on_site(target), folder)})"
 
-    is_signpost = page.is_redirect or page.path == CONTENTS
+    is_signpost = page.path in (REDIRECT, CONTENTS)
     hint = "---\nsearch:\n  exclude: true\n---\n" if is_signpost else ""
     return hint + LINK.sub(relinked, page.text)
 

@@ -11,7 +11,7 @@
   const HEADING_WEIGHT = 4;
   const PAGE_TITLE_WEIGHT = 1;
   const PAIR_WEIGHT = 0.5;
-  const PART_WEIGHTS = { "internals/": 0.5, changelog: 0.5, "reference/": 0.85 };
+  const PART_WEIGHTS = { "internals/": 0.5, changelog: 0.5, "older-versions": 0.5, "reference/": 0.85 };
   const HALF_SCORE_MENTIONS = 1.2;
   const USUAL_LENGTH_WORDS = 100;
   const VAGUE_WORD_WEIGHT = 0.3;

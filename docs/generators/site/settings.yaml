@@ -10,6 +10,8 @@ theme:
     - content.code.copy
     - navigation.footer
     - navigation.path
+    # Each part of the manual has its own sidebar, so users do not see the contributors' pages.
+    - navigation.tabs
     - navigation.top
     - search.highlight
   palette:

@@ -151,7 +151,7 @@ def test_installed_server_serves_and_shows_its_manual(
     assert (page.status, b"<title>" in page.body) == (200, True)
     assert VERSION in registry("--version")
     assert "registry doctor" in registry("docs docs/operations.md#no-replica-leads")
-    assert "0.1.0" in registry("docs CHANGELOG.md")
+    assert f"## {VERSION}" in registry("docs CHANGELOG.md")
 
 
 def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> None:

@@ -1,8 +1,6 @@
 """The pages of the manual, their sections, and the names that lead to them.
 
-A page's path is the one in the repository, such as ``docs/guides/health.md``. The pages
-directly in ``docs/``, except the contents, are redirects: released versions cite their
-paths, and each of their sections only links to today's place.
+A page's path is the one in the repository, such as ``docs/guides/health.md``.
 """
 
 import posixpath
@@ -14,8 +12,15 @@ from functools import cached_property
 from pathlib import Path
 
 from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.get_started.manual.moved import MOVED
 
 CONTENTS = "docs/index.md"
+# Each of its sections only links to today's place. It is a real file because released
+# alerts cite it, and people open their runbooks in a browser.
+REDIRECT = "docs/operations.md"
+CHANGELOG = "CHANGELOG.md"
+# Has the upgrade steps of the versions that the changelog no longer lists.
+OLDER_VERSIONS = "docs/operations/older-versions.md"
 # The first group is the text, and the second the target.
 LINK = re.compile(r"!?\[((?:[^\[\]]|\[[^\[\]]*\])*)\]\(([^)\s]+)\)")
 CODE_BLOCK = re.compile(r"^ *```.*?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
@@ -59,10 +64,6 @@ class Page:
     @property
     def title(self) -> str:
         return self.sections[0].title
-
-    @property
-    def is_redirect(self) -> bool:
-        return posixpath.dirname(self.path) == "docs" and self.path != CONTENTS
 
     def part(self, anchor: str) -> str | None:
         """Return a section with its subsections; without an anchor, the whole page."""
@@ -123,12 +124,11 @@ class Manual:
     def paths_named(self, name: str) -> list[str]:
         """Return the pages whose path ends with ``name``, the best one first.
 
-        The ending ``.md`` may be left out. ``docs/dns.md`` names the redirect, but
-        ``dns`` only names it if no page of today has that name.
+        The ending ``.md`` may be left out. A former path is returned only if no page
+        of today fits.
         """
         ending = "/" + name.lower().removesuffix(".md").lstrip("./") + ".md"
-        at_top = sorted(f"docs/{file.name}" for file in self._top.glob("docs/*.md"))
-        for paths in (self.contents, at_top):
+        for paths in (self.contents, (CONTENTS, REDIRECT, *MOVED)):
             if found := [p for p in paths if f"/{p.lower()}".endswith(ending)]:
                 return found
         return []
@@ -147,9 +147,13 @@ class Manual:
             raise WrongSetting(
                 f"the manual has no page {name!r}.{hint} `registry docs` lists all"
             )
-        page, anchor = self.page(paths[0]), anchor.lower()
+        page, anchor = self.page(MOVED.get(paths[0], paths[0])), anchor.lower()
         text = page.part(anchor)
-        if page.is_redirect:
+        if text is None and page.path == CHANGELOG:
+            older = self.page(OLDER_VERSIONS)
+            if steps := older.part(anchor):
+                return older, steps
+        if page.path == REDIRECT:
             moved_to = next(page.targets(text or page.text))
             return self.find(moved_to if text else f"{moved_to}#{anchor}")
         if text is None:

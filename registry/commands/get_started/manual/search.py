@@ -16,16 +16,21 @@ MAX_WORDS = 20
 # A word in a heading counts as this many words in the text.
 HEADING_WEIGHT = 4
 PAGE_TITLE_WEIGHT = 1
-# Two words in the question's order count this much, beside each of them alone.
+# The bonus for two words that follow each other as they do in the question.
 PAIR_WEIGHT = 0.5
 # Most questions are about a task, and few about the internals or a former version.
-PART_WEIGHTS = {"/internals/": 0.5, "changelog": 0.5, "/reference/": 0.85}
-# As in the ranking function BM25: so many mentions give half of a word's score, in a
-# section of the usual length.
+PART_WEIGHTS = {
+    "/internals/": 0.5,
+    "changelog": 0.5,
+    "older-versions": 0.5,
+    "/reference/": 0.85,
+}
+# In a section of the usual length, this many mentions earn half of a word's score. The
+# ranking function BM25 calls this number k1.
 HALF_SCORE_MENTIONS = 1.2
 USUAL_LENGTH_WORDS = 100
 VAGUE_WORD_WEIGHT = 0.3
-# A word that has synonyms counts this much more where it stands as it was typed.
+# The bonus for the typed word itself, over its synonyms.
 TYPED_WORD_WEIGHT = 0.3
 # A section fits well if it has over this share of the words, weighted by rarity.
 GOOD_FIT = 0.5
