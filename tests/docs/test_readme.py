@@ -9,3 +9,10 @@ def test_the_first_screen_has_all_commands():
 
     assert all(text in screen for text in (run, register, call, demo, "`make test`"))
     assert blocks("python") == []
+
+
+def test_the_four_main_uses_come_before_the_commands():
+    start = (TOP / "README.md").read_text().partition("\n## ")[0]
+    uses = ("tutorial.md", "kubernetes.md", "`registry bench`", "`registry drill`")
+
+    assert [use for use in uses if use not in start] == []

@@ -99,6 +99,24 @@ def test_other_words_are_searched_for(question: str, found: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("question", "page"),
+    [
+        ("load test", "operations/testing"),
+        ("chaos", "operations/testing"),
+        ("sso", "operations/single-sign-on"),
+        ("autoscale", "operations/kubernetes"),
+        ("slow disk", "operations/on-call"),
+        ("rust", "guides/languages"),
+    ],
+)
+def test_a_main_subject_finds_its_page_first(question: str, page: str) -> None:
+    best = docs(*question.split()).stdout.splitlines()[1]
+
+    assert best.startswith(f"  registry docs docs/{page}.md")
+
+
+@pytest.mark.slow
 def test_the_questions_of_readers_find_their_answers() -> None:
     search = Search(Manual())
 
