@@ -256,7 +256,8 @@ def _replace(name: str, folder: int, value: SavedList | Cluster, at_s: float) ->
     """Replace a file atomically.
 
     If that fails, delete the former file, because it may hold a policy that has since
-    been undone.
+    been undone. A read-only disk prevents that, so there the former list stays usable
+    until its maximum age.
     """
     body = msgspec.json.encode(value)
     content = b"\n".join([_head(name, body), body])
