@@ -20,6 +20,9 @@ Our own API tells all services apart, but other protocols do not:
 5. The copies of another datacenter claim nothing. In a failover, they are blocked from
    each name that only a rival has here, as their token is not known. These blocks are
    derived, so they begin and end with the claims.
+6. An election in `db` claims `leader.db`, even while there is no leader.
+7. A client of Consul or Eureka that may not discover the senior service still gets the
+   blocked service.
 """
 
 import re
