@@ -186,7 +186,7 @@ SENTENCES = {
     ],
     ROUTING: [
         f"up to {comparisons.RELEASE_MINUTES} minutes",
-        f"they cover {comparisons.USUAL_MINUTES} minutes",
+        f"and otherwise {comparisons.USUAL_MINUTES} minutes",
         f"instance's first {comparisons.WARM_UP_MS / 1000:g} s",
     ],
     "docs/guides/canary.md": [f"answered for {MAX_SILENCE_S / 60:g} minutes"],
