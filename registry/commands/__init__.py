@@ -1,1 +1,4 @@
-"""The command line, in one folder for each kind of task; ``root`` lists all."""
+"""The command line.
+
+Each folder covers one kind of task; ``root`` lists all commands.
+"""

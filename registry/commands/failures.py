@@ -22,7 +22,7 @@ from registry.support.wording.visible import visible
 
 
 class Silence(StrEnum):
-    """Why replicas gave no answer, as a summary of their reasons."""
+    """A summary of why no replica could answer a request."""
 
     REFUSED = "every replica refused"
     UNTRUSTED = "no replica has a certificate that is trusted here"
@@ -30,7 +30,7 @@ class Silence(StrEnum):
     OTHER = "no replica could answer"
 
 
-# The first match in a reason counts.
+# Patterns that classify a replica's failure reason. The first match counts.
 _SILENCES = (
     (
         re.compile(
@@ -40,13 +40,14 @@ _SILENCES = (
         Silence.REFUSED,
     ),
     (re.compile("certificate is not trusted"), Silence.UNTRUSTED),
-    # With 502 to 504, a proxy has found no replica.
+    # Status 5xx is not matched: 502 to 504 can come from a proxy whose replicas are
+    # down.
     (re.compile(r"(not|from) a service registry|answered [234]\d\d;"), Silence.STRANGE),
 )
 
 
 def silence_of(reasons: Iterable[object]) -> Silence:
-    """Summarize why replicas gave no answer; OTHER if their reasons differ."""
+    """Summarize why the replicas failed. Returns OTHER if their reasons differ."""
     found = {
         next((kind for sign, kind in _SILENCES if sign.search(str(one))), Silence.OTHER)
         for one in reasons
@@ -72,18 +73,18 @@ class CommandFailed(click.ClickException):
         super().__init__(redact(message))
         fields = {**(problem or {"detail": message}), **more}
         self.problem = {name: redact_all(value) for name, value in fields.items()}
-        # Read now: when the error is shown, click has left the command.
+        # Read --output now: Click's context is gone by the time the error is shown.
         context = click.get_current_context(silent=True)
         self._as_json = context is not None and context.params.get("output") == "json"
 
     @property
     def status(self) -> int:
-        """The HTTP status of the refusal; 0 if this error is no refusal."""
+        """The HTTP status of the refusal; 0 if this error is not a refusal."""
         status = self.problem.get("status")
         return status if isinstance(status, int) else 0
 
     def has_code(self, code: str) -> bool:
-        """True if the refusal, or the answer of any tried replica, has this code."""
+        """True if the refusal, or the response of any tried replica, has this code."""
         tried = self.problem.get("tried")
         codes = map(code_of_try, tried) if isinstance(tried, list) else ()
         return self.problem.get("code") == code or code in codes
@@ -119,7 +120,7 @@ class Unavailable(CommandFailed):
 
 
 def all_silent(reasons: Mapping[str, str]) -> Unavailable:
-    """Make the error for a question that no member answered; reasons are by node id."""
+    """Make the error for a request that failed at all members, from their reasons."""
     detail = silence_of(reasons.values()).value
     members: dict[str, list[str]] = {}
     for node_id, reason in reasons.items():

@@ -61,8 +61,9 @@ COMMANDS = {
     "why": "diagnose.why:why",
 }
 
-# The list of `registry --help`, by task. It has its own summaries, so that it imports
-# no command. Commands that belong together share a row, so that it fits on a screen.
+# The command list of `registry --help`, by task. The summaries are repeated here, so
+# that --help imports no command. Related commands share a row, so that the list fits on
+# a screen.
 TASKS = {
     "Find out what is wrong": {
         "why": "Say why a service or an instance is listed, or not.",
@@ -123,7 +124,7 @@ _WORDS = "registry.commands.root.words"
 
 
 class _LazyCommands(MutableMapping[str, click.Command]):
-    """The commands by name. Each is imported on first use, so that each starts fast."""
+    """The commands by name. Each is imported on first use, for a fast start."""
 
     def __init__(self) -> None:
         self._known: dict[str, str | click.Command] = dict(COMMANDS)
@@ -151,7 +152,7 @@ class _LazyCommands(MutableMapping[str, click.Command]):
 
 
 class _Commands(click.Group):
-    """Lists the commands by task, and says what a wrong line probably meant."""
+    """Lists the commands by task, and suggests a correction after a usage error."""
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         self.format_usage(ctx, formatter)
@@ -175,7 +176,7 @@ class _Commands(click.Group):
     def shell_complete(
         self, ctx: click.Context, incomplete: str
     ) -> list[CompletionItem[str]]:
-        """Suggest names alone: for the help texts, all commands would be imported."""
+        """Suggest names without help texts, which would need all commands imported."""
         from click.shell_completion import CompletionItem
 
         names = [
@@ -193,8 +194,8 @@ class _Commands(click.Group):
     def _explained(
         self, ctx: click.Context, error: click.UsageError
     ) -> click.UsageError:
-        """Add the line that was probably meant."""
-        # Imported here, as most lines are right.
+        """Add a suggested command line to a usage error."""
+        # Imported here, as it is needed only after a usage error.
         from registry.commands.arguments.meant_line import meant_line
 
         is_value_wrong = isinstance(error, click.BadParameter)
@@ -202,11 +203,12 @@ class _Commands(click.Group):
             meant = None
         else:
             meant = meant_line(self, ctx.meta[_WORDS])
-        # Click repeats what it was given, such as an address with a password.
+        # Redact the message: Click quotes its input, such as an address with a
+        # password.
         if meant is None:
             message = redact(error.format_message())
         else:
-            # Click may suggest a single name.
+            # Drop Click's own suggestion of a single name, as ours replaces it.
             has_hint = bool(getattr(error, "possibilities", None))
             text = error.message if has_hint else error.format_message()
             message = f"{redact(text.rstrip('.'))}. Did you mean:\n  {redact(meant)}"
@@ -215,7 +217,7 @@ class _Commands(click.Group):
 
 def _show_version(context: click.Context, _: click.Parameter, value: bool) -> None:
     if value and not context.resilient_parsing:
-        # Imported here, as to look it up takes long.
+        # Imported here, as looking up the version is slow.
         from registry.version import VERSION
 
         click.echo(f"service-registry {VERSION}")

@@ -1,9 +1,9 @@
 """`GET /`: the console, a page that shows the cluster live, and changes it.
 
-The page uses the public API, with the rights of the person who looks at it. Its files
-hold nothing of the catalog. It loads nothing from elsewhere; its security policy
-forbids that to the browser, too, in case the name of a service contains HTML. The only
-exception is that the page may call the issuers at which people log in.
+The page uses the public API, with the permissions of its user. Its files contain no
+catalog data. It loads nothing from other origins, and its Content-Security-Policy
+enforces that, in case the name of a service contains HTML. The only exception is that
+the page may call the issuers at which people log in.
 """
 
 import hashlib
@@ -44,8 +44,9 @@ FILES = {
 # Folders whose files are at /page/NAME: the views, and the libraries that they use.
 FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
-# Values that the scripts share with Python. Each script gets its own: a load balancer
-# may fetch another script from an older replica, which would lack the file or export.
+# Python values that are inserted into the scripts. There is no shared module for them:
+# behind a load balancer, the browser could fetch that from an older replica, which
+# would lack the file or an export.
 _SHARED_VALUES = {
     "/page/cluster.js": {"SILENT_MS": HEARD_WITHIN_MS, "BEHIND": BEHIND_ENTRIES},
     "/page/locks.js": {"ELECTION": ELECTION_PREFIX, "MAX_TTL_S": MAX_TTL_S},
@@ -59,7 +60,7 @@ _SHARED_VALUES = {
     },
 }
 _VALUES_PLACEHOLDER = b"/* from files.py */ {}"
-# The page itself holds the name of the datacenter, so that the login can show it.
+# The datacenter's name is inserted into the page, so that it shows before the login.
 _DATACENTER_PLACEHOLDER = b"{datacenter}"
 
 

@@ -1,4 +1,4 @@
-"""Completes names of services, instances and replicas, which the registry knows.
+"""Shell completion for names that must be fetched from the registry.
 
 These functions are for ``shell_complete=`` of arguments and options. They catch no
 errors: after an error, `completion` suggests nothing.
@@ -36,10 +36,10 @@ from registry.wire.outages import MAX_OUTAGES, OutageList
 from registry.wire.states import Expectations, HealthList
 from registry.wire.traffic import ServiceTraffic
 
-# The most suggestions to show.
+# The maximum number of suggestions.
 MAX_SHOWN = 100
-# If the line names no service, instances are suggested only up to this size of the
-# registry, because no request searches ids and addresses by prefix.
+# If no service was typed, suggest instances only in a registry up to this size. We must
+# fetch them all, because the API cannot search ids and addresses by prefix.
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
@@ -71,7 +71,7 @@ def dismissable_names(context: Context, param: Parameter, incomplete: str) -> li
 
 
 def expected_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest services, also those that have nothing but an expectation."""
+    """Suggest services, including those that are expected but not registered."""
     found = _if_known(context, "/expectations", Expectations) or Expectations([])
     names = _some((one.service_name for one in found.expectations), incomplete)
     return sorted({*names, *service_names(context, param, incomplete)})
@@ -89,7 +89,7 @@ def _outages(context: Context) -> OutageList:
 
 
 def _if_known[T](context: Context, path: str, wanted: type[T]) -> T | None:
-    """Ignore a path that an older replica lacks, so that other suggestions remain."""
+    """GET a path, or return None on failure, as an older replica may lack it."""
     try:
         return _ask(context, path, wanted)
     except (*FAILURES, Unavailable):
@@ -100,8 +100,8 @@ def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the prefix that all suggestions share. So if a name that we left
-    # out lacks this prefix, the suggestions must include such a name.
+    # A shell inserts the prefix that all suggestions share. If a name beyond the limit
+    # lacks that prefix, fetch it too, so that the shell does not insert too much.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
         if not other:
@@ -111,12 +111,12 @@ def _registered(context: Context, incomplete: str) -> list[str]:
 
 
 def instance_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest ids and addresses, of the service on the line if there is one."""
+    """Suggest instance ids and addresses, limited to the typed service, if any."""
     return _instances(context, incomplete, status="all")
 
 
 def drained_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest ids and addresses of what is drained."""
+    """Suggest the ids and addresses of drained instances."""
     return _instances(context, incomplete, status="draining")
 
 
@@ -127,7 +127,7 @@ def anything_known(context: Context, param: Parameter, incomplete: str) -> list[
 
 
 def version_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest the versions of the service on the line."""
+    """Suggest the versions of the service that the user has typed."""
     path = path_of("services", context.params["name"], "traffic", instances=0)
     versions = _ask(context, path, ServiceTraffic).versions
     return _some((one.version for one in versions if one.version), incomplete)
@@ -142,7 +142,8 @@ def machine_names(context: Context, param: Parameter, incomplete: str) -> list[s
 
 def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest locks and elections that are held or delayed."""
-    # The route takes only a name as ``after``. A shorter prefix sorts before them all.
+    # The route requires ``after`` to be a valid name. Without its last character, the
+    # typed text sorts before every name that begins with that text.
     path = path_of("locks", after=incomplete[:-1] or None)
     return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
@@ -157,7 +158,8 @@ def key_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest the keys and folders of one level."""
     page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
     names = [one.name for one in page.folders] + [one.name for one in page.keys]
-    if len(names) == 1 and page.folders:  # A shell ends the word after a single name.
+    # A shell would treat a single suggestion as complete, so add the folder's contents.
+    if len(names) == 1 and page.folders:
         names += key_names(context, param, names[0])
     return [] if page.next else _some(names, incomplete)
 
@@ -169,7 +171,7 @@ def member_names(context: Context, param: Parameter, incomplete: str) -> list[st
 
 
 def _just_before(name: str) -> str:
-    """Return a value for ``after`` with which a route lists this name, too."""
+    """Return the ``after`` value that makes a paged list start at this name."""
     return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
 
 
@@ -205,9 +207,9 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
 
 
 def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
-    """Ask all replicas at once, as time is short, and return the first answer."""
+    """Ask all replicas at once to save time, and return the first response."""
     typed = _typed(context)
-    # A group, such as `policy NAME`, has no --url of its own.
+    # A group such as `policy NAME` has no --url option, so read the variable here.
     given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
     with context.scope(), login_files.in_use(typed):
         allow_login(True)
@@ -215,7 +217,7 @@ def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
 
 
 def _typed(context: Context) -> dict[str, object]:
-    """Return the parameters on the line, also those of a group such as `breakers`."""
+    """Return the typed parameters, including those of a group such as `breakers`."""
     elsewhere = (ParameterSource.DEFAULT, ParameterSource.ENVIRONMENT)
     own = {
         name: value
@@ -238,7 +240,7 @@ def _first_answer[T](urls: list[str], path: str, wanted: type[T]) -> T:
 
     pool = ThreadPoolExecutor(len(urls))
     questions = [pool.submit(ask_one, url) for url in urls]
-    # The time limit of a request covers neither its DNS query nor a trickling answer.
+    # A request's own timeout covers neither its DNS lookup nor a slow response body.
     for asked in as_completed(questions, ANSWER_TIMEOUT_S):
         if asked.exception() is None:
             break

@@ -1,4 +1,4 @@
-"""``--token-file`` and ``--ca-file``, and suggested commands that repeat them."""
+"""The options --token-file and --ca-file, and their use in suggested commands."""
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping
@@ -12,7 +12,8 @@ from registry.client import authorities, credentials, file_options
 from registry.commands.failures import WrongSetting
 
 TOKEN_OPTION, CA_OPTION = "--token-file", "--ca-file"
-# The names of the options' parameters. In `import`, ``ca_file`` means something else.
+# The parameter names of the two options. They have a prefix because `registry import`
+# has its own ``ca_file``, for the source.
 TOKEN, CA = "cluster_token_file", "cluster_ca_file"
 _OPTIONS = {
     TOKEN: (TOKEN_OPTION, credentials.FILE_SETTING, "The file with your token."),
@@ -21,14 +22,15 @@ _OPTIONS = {
 
 
 def add_options[F: Callable[..., object]](command: F, *, has_ca_option: bool) -> F:
-    """Add the options. Their values take effect by ``in_use``."""
+    """Add --token-file and --ca-file to a command. ``in_use`` applies their values."""
     for name in (CA, TOKEN) if has_ca_option else (TOKEN,):
         option, variable, text = _OPTIONS[name]
         command = click.option(
             option,
             name,
-            # Click only completes the name. Our own errors can be JSON, and hide a
-            # token that was given in place of its file.
+            # Click only completes the file name; ``_check`` validates it. Unlike
+            # Click's errors, ours can be JSON, and never print a token that was passed
+            # by mistake.
             type=click.Path(readable=False),
             metavar="FILE",
             help=f"{text} [{variable}]",
@@ -38,7 +40,7 @@ def add_options[F: Callable[..., object]](command: F, *, has_ca_option: bool) ->
 
 @contextmanager
 def in_use(values: Mapping[str, object]) -> Iterator[None]:
-    """Let all requests use the files in a command's parameters. Raises WrongSetting."""
+    """Make all requests use the command's token and CA files. Raises WrongSetting."""
     with ExitStack() as stack:
         for name, (option, variable, _) in _OPTIONS.items():
             if name not in values:
@@ -66,17 +68,17 @@ def _check(option: str, file: str) -> None:
 
 
 def command_line(*words: str) -> str:
-    """Return a command to copy, which reaches the cluster as the present one does."""
+    """Build a command to suggest, with the --url and login options that were typed."""
     return shlex.join(("registry", *words, *_typed_options()))
 
 
 def to_copy(*words: str) -> str:
-    """Return ``command_line`` for use in a sentence."""
+    """Return ``command_line`` in backticks, for use in a sentence."""
     return f"`{command_line(*words)}`"
 
 
 def typed_url() -> str:
-    """Return the --url on the line, also a group's; empty if there is none."""
+    """Return the --url typed for this command or its group, or an empty string."""
     context = click.get_current_context(silent=True)
     while context is not None:
         if context.get_parameter_source("url") is ParameterSource.COMMANDLINE:
@@ -90,5 +92,6 @@ def _typed_options() -> Iterator[str]:
         yield from ("--url", url)
     for option, variable, _ in _OPTIONS.values():
         if file := credentials.file_name(file_options.given(variable)):
-            # The pipe of a shell's <(...) is gone by the next command.
+            # Show a placeholder for a shell's <(...), as that pipe cannot be read
+            # again.
             yield from (option, "FILE" if Path(file).match("/*/fd/*") else file)

@@ -1,7 +1,8 @@
 """Guesses which command line the user meant, when click refuses the typed one.
 
-People bring words and orders from other tools: ``policy edit shop``, ``get services``,
-``token revoke``, ``-o json``. The answer is a whole line, to be copied.
+People use the words and word order of other tools: ``policy edit shop``, ``get
+services``, ``token revoke``, ``-o json``. The suggestion is a complete command line
+that the user can copy.
 """
 
 import os
@@ -15,7 +16,7 @@ from click.core import ParameterSource
 from registry.support.names.addresses import split_host_port
 from registry.support.parsing.spelling import Names
 
-# What other tools call these commands.
+# Maps the command names of other tools to ours.
 OTHER_WORDS = {
     "catalog services": "services",
     "cluster-info": "status",
@@ -46,7 +47,7 @@ OTHER_WORDS = {
     "unregister": "deregister",
     "version": "--version",
 }
-# What commands are about, as in `get nodes`.
+# Maps nouns of other tools, as in `get nodes`, to our commands.
 THINGS = {
     "backup": "snapshot",
     "instance": "services",
@@ -90,7 +91,7 @@ OTHER_OPTIONS = {
 
 
 class _Line(NamedTuple):
-    """A line whose command exists; ``words`` lead to it."""
+    """A command line with a valid command. ``words`` is the path to that command."""
 
     words: tuple[str, ...]
     command: click.Command
@@ -98,7 +99,7 @@ class _Line(NamedTuple):
 
 
 def meant_line(root: click.Group, typed: Sequence[str]) -> str | None:
-    """Return the line to copy; None if there is no good guess."""
+    """Return a corrected command line, or None if there is no good guess."""
     if not typed or not all(word.isprintable() for word in typed):
         return None
     line = _with_command(root, _options_last(root, tuple(typed)))
@@ -116,7 +117,7 @@ def meant_line(root: click.Group, typed: Sequence[str]) -> str | None:
     return None if missing is None else shlex.join(("registry", *made, *missing))
 
 
-# -- the command
+# -- correcting the command's name
 
 
 def _options_last(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
@@ -138,7 +139,8 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
     if isinstance(command, click.Group):
         return _within_group(command, first, rest)
     verb = rest[0] if rest else ""
-    if first == "services" and len(rest) > 1:  # As in `services register shop …`.
+    # A command follows, as in `services register shop …`.
+    if first == "services" and len(rest) > 1:
         other = OTHER_WORDS.get(verb, verb)
         if other in root.commands:
             return _with_command(root, (other, *rest[1:]))
@@ -147,7 +149,8 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
     if first == "locks" and verb in ("break", *SAME[1]) and len(rest) > 1:
         rest = [*rest[1:], "--break"]
     if first in ("status", "doctor") and verb and not verb.startswith("-"):
-        return _with_command(root, ("why", *rest))  # These are about the cluster.
+        # `status` and `doctor` cover the cluster. For one service, suggest `why`.
+        return _with_command(root, ("why", *rest))
     if first == "register" and len(rest) > 1 and (at := split_host_port(rest[1])):
         rest[1:2] = map(str, at)
     return _Line((first,), command, tuple(rest))
@@ -166,7 +169,7 @@ def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
     if len(typed) > 1 and (thing := _thing(root, typed[1])):
         if thing != "services":
             return (thing, first, *typed[2:])
-        typed = (first, *typed[2:])  # As in `describe service shop`.
+        typed = (first, *typed[2:])  # Drop the noun, as in `describe service shop`.
     if thing := _thing(root, first):
         if thing == "services" or len(typed) > 1:
             return (thing, *typed[1:])
@@ -185,7 +188,7 @@ def _thing(root: click.Group, word: str) -> str | None:
 
 
 def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line | None:
-    """Find the command of a group, wherever it stands in the line."""
+    """Find the group's subcommand, at any position in the line."""
     found = next((word for word in rest if word in group.commands), None)
     verb = found
     if verb is None:
@@ -199,7 +202,8 @@ def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line |
     if verb is None:
         if not group.invoke_without_command:
             return None
-        if others and others[0] in SAME[0]:  # `breakers` lists them.
+        # `breakers` needs no verb to list the breakers.
+        if others and others[0] in SAME[0]:
             del others[0]
         if others and not others[0].startswith("-"):
             others.insert(0, "--service")
@@ -208,7 +212,7 @@ def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line |
     others.remove(found)
     words = [name, verb]
     if any(isinstance(one, click.Argument) for one in group.params):
-        # As in `policy NAME edit`.
+        # The group's argument goes before the verb, as in `policy NAME edit`.
         words.insert(1, others.pop(0) if others else "NAME")
     return _Line(tuple(words), group.commands[verb], tuple(others))
 
@@ -218,7 +222,7 @@ def _same(group: click.Group, word: str) -> str | None:
     return next((name for name in meant if name in group.commands), None)
 
 
-# -- what follows it
+# -- correcting the options and arguments
 
 
 def _with_known_options(line: _Line) -> tuple[str, ...] | None:

@@ -48,7 +48,7 @@ class Number(_InWords, click.FloatRange):
     """A range of numbers that may have a fraction."""
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
-        """Click takes NaN for a number of any range."""
+        """Reject NaN, which Click would accept in any range."""
         if math.isnan(number := super().convert(value, param, ctx)):
             self.fail(f"{value!r} is not a number", param, ctx)
         return number
@@ -66,7 +66,7 @@ class _InSeconds(_InWords):
         return f"{number:g}s"
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
-        """Return the number of seconds; click reports a value that is no number."""
+        """Parse a duration as seconds. Click reports a value that is not a number."""
         number = scalars.seconds(value) if isinstance(value, str) else None
         text = value if number is None else f"{number:.15g}"
         return super().convert(text, param, ctx)  # type: ignore[misc]
@@ -76,7 +76,7 @@ class Seconds(_InSeconds, click.FloatRange):
     """A range of seconds."""
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
-        """Click's own words for a wrong unit are "not a valid float range"."""
+        """Replace Click's unhelpful "not a valid float range" for a wrong unit."""
         try:
             return super().convert(value, param, ctx)
         except click.BadParameter:
@@ -86,7 +86,7 @@ class Seconds(_InSeconds, click.FloatRange):
 
 
 class LockTtl(Seconds):
-    """The TTL of a lock. People often think that it must cover the work."""
+    """A lock's TTL. Its error explains that the TTL need not cover the whole job."""
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
         if self.max and (scalars.seconds(str(value)) or 0) > self.max:
@@ -104,7 +104,7 @@ class WholeSeconds(_InSeconds, click.IntRange):
 
 
 def for_option[F: Callable[..., object]](until: str) -> Callable[[F], F]:
-    """Make ``--for``; ``until`` says what ends an order that has no time limit."""
+    """Make the ``--for`` option. ``until`` says when the change ends without it."""
     text = f"End it after this time, such as 90 or 5m. Default: until {until}."
     return click.option(
         "--for", "--seconds", "seconds", type=WholeSeconds(min=1), help=text
@@ -117,7 +117,8 @@ def reason_option[F: Callable[..., object]](
     return click.option(
         "--reason",
         required=required,
-        # Bytes that are not UTF-8 must not keep an instance from being drained.
+        # Replace bytes that are not UTF-8, so that a bad reason cannot make a drain
+        # fail.
         callback=lambda _c, _p, text: text and text.encode(errors="replace").decode(),
         help="The reason, which `registry why` shows.",
     )
@@ -163,7 +164,7 @@ _INSTANCE_OPTIONS = (
 
 
 def instance_options[F: Callable[..., object]](command: F) -> F:
-    """Add what `register` and `run` pass on; ``instance_fields`` reads it."""
+    """Add the options that `register` and `run` share. See ``instance_fields``."""
     for option in reversed(_INSTANCE_OPTIONS):
         command = option(command)
     return command
@@ -193,7 +194,7 @@ def parse_metadata(pairs: tuple[str, ...]) -> dict[str, str]:
 
 
 def listen_address(text: str, option: str) -> tuple[str, int]:
-    """A port alone is on loopback, and ``:PORT`` is on all addresses."""
+    """Parse an address. ``PORT`` means loopback, and ``:PORT`` means all addresses."""
     host, colon, port = text.rpartition(":")
     if not re.fullmatch("[0-9]{1,5}", port) or int(port) > MAX_PORT:
         raise WrongSetting(f"{option} {text!r} must be PORT or HOST:PORT")

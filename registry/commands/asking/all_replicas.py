@@ -1,4 +1,4 @@
-"""Asks every replica the same question, at the same time, for the command line."""
+"""Sends the same request to every replica in parallel, for the command line."""
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -50,12 +50,13 @@ from registry.wire.cluster import Cluster, Member, ReadReplica
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 # A replica that hangs must not hold up the command for long.
 EACH_TIMEOUT_S = 3.0
-# How often a member is asked for at an address that may be a load balancer's.
+# Behind a load balancer, how many requests we send to reach one particular member.
 MAX_BALANCED_TRIES = 30
 NODE_HEADER = "X-Registry-Node"
 NO_REGISTRY = "it is not a service registry"
 NO_ADDRESS = "its address is not known"
-# Without these fields of `GET /cluster`, the doctor would misjudge a replica.
+# A response to `GET /cluster` must have these fields. Without them, the doctor would
+# misjudge the replica.
 JUDGED_FIELDS = ("node_id", "role", "term", "index", "leader")
 
 
@@ -63,21 +64,21 @@ JUDGED_FIELDS = ("node_id", "role", "term", "index", "leader")
 
 
 class Place(NamedTuple):
-    """Where to ask a member."""
+    """The addresses at which to reach a member."""
 
-    # Empty if it is not known.
+    # Empty if the member's URL is not known.
     url: str
-    # The address at which a peer is connected to the member. It is our second try: DNS
-    # answers are cached, so the URL's name can lead to a former address for a while.
+    # The member's IP address as a peer sees it. We try it if the URL fails: DNS answers
+    # are cached, so the URL's host name can point to an old address for a while.
     ip_address: str = ""
-    # True if only that address has answered, so the name is not worth another wait.
+    # True if only ``ip_address`` has worked, so later requests skip the host name.
     is_name_outdated: bool = False
     # Where to ask if this place fails.
     fallback: Place | None = None
 
 
 def _place_of(member: Member) -> Place:
-    """Return where to ask a member. A loopback URL cannot be outdated."""
+    """Return a member's addresses. A loopback URL needs no IP address as fallback."""
     is_local = is_loopback(urlsplit(member.http).hostname or "localhost")
     return Place(member.http, "" if is_local else member.ip_address)
 
@@ -89,10 +90,10 @@ def connection_to(member: Member) -> bool | str:
 
 @dataclass(frozen=True, slots=True)
 class Replica:
-    """One member or read replica, and its answer, if it gave one."""
+    """One member or read replica, with its status if it responded."""
 
     node_id: str
-    # Where it was asked; empty if its address is not known.
+    # The URL that we tried; empty if the replica's address is not known.
     url: str
     status: Cluster | None
     # Why there is no status.
@@ -102,7 +103,7 @@ class Replica:
     # How far its clock is ahead of ours, and the error of that measurement.
     clock_ahead_s: float = 0.0
     clock_error_s: float = 0.0
-    # The address at which the replica answered, if its URL gave no connection.
+    # The IP address at which the replica responded, if connecting by URL failed.
     ip_address: str = ""
 
     @property
@@ -117,55 +118,55 @@ class ClusterState:
 
     # The members.
     replicas: tuple[Replica, ...]
-    # Addresses of --url that gave no answer, and belong to no known member.
+    # Addresses in --url that did not respond, and belong to no known member.
     strays: tuple[Replica, ...] = ()
-    # The read replicas that are connected, or that answered at an address of --url.
+    # The read replicas that are connected, or that responded at an address in --url.
     readers: tuple[Replica, ...] = ()
 
     @property
     def is_complete(self) -> bool:
-        """True if every replica gave an answer."""
+        """True if every member responded."""
         return all(one.status is not None for one in self.replicas)
 
     @property
     def statuses(self) -> list[Cluster]:
-        """The answers of the members."""
+        """The statuses of the members that responded."""
         return [one.status for one in self.replicas if one.status is not None]
 
     @property
     def all_statuses(self) -> list[Cluster]:
-        """The answers of the members, and then those of the read replicas."""
+        """The statuses of the members, followed by those of the read replicas."""
         return [*self.statuses, *(one.status for one in self.readers if one.status)]
 
     @property
     def witnesses(self) -> list[Cluster]:
-        """The answers that describe the members: their own, if we got any."""
+        """The members' statuses, or the read replicas' if no member responded."""
         return self.statuses or self.all_statuses
 
     @property
     def leader(self) -> str | None:
-        """The leader of the newest term, among the leaders that some replica hears."""
+        """The newest leader that any replica is in contact with, or None."""
         heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
     @property
     def answering(self) -> dict[str, Place]:
-        """Where to ask the members and read replicas that answered, by node id."""
+        """The addresses of the members and read replicas that responded, by node id."""
         return {r.node_id: r.place for r in (*self.replicas, *self.readers) if r.status}
 
     @property
     def views(self) -> list[tuple[Cluster, Member]]:
-        """A pair for each witness and each member that it describes."""
+        """Each status in ``witnesses``, paired with each member that it lists."""
         return [(status, one) for status in self.witnesses for one in status.members]
 
     @property
     def seen_by_leader(self) -> list[Member]:
-        """The members as the leader sees them; empty if no leader has answered."""
+        """The members as the leader sees them; empty if no leader has responded."""
         leader = self.leader
         return [member for status, member in self.views if status.node_id == leader]
 
 
-# -- the state of all
+# -- the state of the whole cluster
 
 
 def cluster_state(
@@ -173,8 +174,8 @@ def cluster_state(
 ) -> ClusterState:
     """Ask these replicas, and all members and read replicas that any of them names.
 
-    If only the replica of this machine is named and does not answer, its settings say
-    where the others are. Raises Unavailable if no replica answers.
+    If ``urls`` names only the local replica and it does not respond, the addresses of
+    the others come from its settings. Raises Unavailable if no replica responds.
     """
     token = authorization_for(urls)
 
@@ -197,8 +198,8 @@ def cluster_state(
             for r in asked.values()
         ]
         raise no_answer(urls, tried)
-    # A replica that has just started may not know yet where the others are. So ask
-    # again while answers name new members or addresses.
+    # A replica that has just started may not know the others' addresses yet. So repeat
+    # while the responses reveal new members or addresses.
     while True:
         members = _members_of(found.values())
         others = {
@@ -210,7 +211,7 @@ def cluster_state(
             break
         token = authorization_for([*urls, *(one.http for one in members)])
         found |= _at_once(lambda one: _ask_member(one, ask_once), others)
-    if peers:  # Our own replica may not be a member.
+    if peers:  # List the local replica even if the others do not know it as a member.
         own_id = own_replica.settings().cluster.node_id
         found.setdefault(own_id, replace(asked[urls[0]], node_id=own_id))
     advertised = {_known_url(m.http) for m in _members_of(found.values())}
@@ -227,13 +228,14 @@ def cluster_state(
 def _ask_readers(
     asked: list[Replica], urls: list[str], timeout_s: float = EACH_TIMEOUT_S
 ) -> tuple[Replica, ...]:
-    """Return the read replicas among ``asked``, and ask those that any of these hears.
+    """Query the read replicas that are in ``asked`` or connected to a replica in it.
 
-    Read replicas may all advertise one load balancer. So the first try goes to the IP
-    address that a member sees. The last one goes where a read replica has answered.
+    Read replicas may all advertise the same load balancer. So try the IP address that a
+    member sees first, then the advertised URL, and last a URL at which some read
+    replica has already responded.
     """
     given = {r.node_id: r for r in asked if r.status and r.status.is_read_replica}
-    # Members come last and so prevail, as only they know the IP addresses.
+    # Sort members last so that their entries win: only members know the IP addresses.
     statuses = sorted(
         (r.status for r in asked if r.status), key=lambda s: not s.is_read_replica
     )
@@ -264,10 +266,10 @@ def _ask_readers(
 def _namesakes(
     found: Mapping[str, Replica], asked: Iterable[Replica]
 ) -> Iterator[Replica]:
-    """Return replicas of other clusters that have the id of one in ``found``.
+    """Return replicas of other clusters whose node id is also in ``found``.
 
-    Replicas that run alone are all called `registry`. Several of them, on machines
-    that were to be one cluster, must not be taken for one replica.
+    Standalone replicas are all called `registry`. If machines were meant to form one
+    cluster but each runs standalone, they must not be mistaken for a single replica.
     """
     reported = {one.status.cluster_id for one in found.values() if one.status}
     for one in asked:
@@ -277,9 +279,10 @@ def _namesakes(
 
 
 def _peers_of_own(urls: list[str]) -> list[str]:
-    """Return where the peers of this machine's replica probably serve HTTP.
+    """Return the likely HTTP URLs of the local replica's peers.
 
-    We assume that they use our own replica's port. Empty if --url names another one.
+    We assume that the peers use the same port as the local replica. The list is empty
+    if --url names a different replica.
     """
     own = own_replica.settings()
     if not all(own_replica.is_own(own, url) for url in urls):
@@ -292,7 +295,7 @@ def _peers_of_own(urls: list[str]) -> list[str]:
 def peers_with_data() -> dict[str, str]:
     """Return the cluster id of each peer in this machine's settings, by node id.
 
-    Peers that do not answer, or have no cluster yet, are left out.
+    Peers that do not respond, or have no cluster yet, are left out.
     """
     urls = _peers_of_own([DEFAULT_URL])
     ask_one = partial(replica_at, token=authorization_for(urls))
@@ -316,15 +319,15 @@ def _members_of(replicas: Iterable[Replica]) -> list[Member]:
     return [known[node_id] for node_id in sorted(known)[:MAX_REPLICAS]]
 
 
-# -- any other question to all
+# -- other requests to all replicas
 
 
 def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
     """Return where to ask each member and read replica, by id, and the token for them.
 
-    A member that answers at one of the user's ``urls`` is asked there first: from
-    another network, the address that it advertises may lead nowhere.
-    Raises Unavailable if no replica names the members.
+    A member that responds at one of the user's ``urls`` is asked there first: from
+    another network, the address that it advertises may lead nowhere. Raises Unavailable
+    if no replica names the members.
     """
     answer = ask(urls, "GET", "/cluster", has="members")
     cluster = answer.read(Cluster)
@@ -360,7 +363,8 @@ def ask_each(
 ) -> tuple[dict[str, JsonAnswer], dict[str, str]]:
     """Get a JSON object from each replica.
 
-    Returns the answers, and the reasons why other replicas gave none, both by node id.
+    Returns the responses, and the reasons why other replicas gave none, both by node
+    id.
     """
 
     def read(content: bytes) -> JsonAnswer | str:
@@ -376,7 +380,7 @@ def metrics_of(
     """Like `ask_each`, for these metrics, each summed over its labels."""
 
     def read(content: bytes) -> dict[str, float] | str:
-        if b"registry_" not in content:  # Every replica has many such metrics.
+        if b"registry_" not in content:  # Every replica has metrics with this prefix.
             return NO_REGISTRY
         return sums(content.decode("utf-8", "replace"), frozenset(names))
 
@@ -400,7 +404,10 @@ def _read_each[T](
     token: Authorization,
     read: Callable[[bytes], T | str],
 ) -> tuple[dict[str, T], dict[str, str]]:
-    """``read`` parses the content of an answer, or returns why it is of no use."""
+    """GET a path from each replica.
+
+    ``read`` parses a body, or returns an error text.
+    """
 
     def ask_at(node_id: str, place: Place) -> T | str:
         if not place.url:
@@ -442,7 +449,7 @@ def _at_once[A, T](ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[st
 
 
 def sums(text: str, names: frozenset[str]) -> dict[str, float]:
-    """Sum up these metrics of a text in Prometheus' format over their labels."""
+    """Parse Prometheus' text format, and sum each named metric over its labels."""
     found: dict[str, float] = {}
     for line in text.splitlines():
         name = line.partition(" ")[0].partition("{")[0]
@@ -461,9 +468,9 @@ def replica_at(
     *,
     timeout_s: float = EACH_TIMEOUT_S,
 ) -> Replica:
-    """Ask one replica for its status; its id is empty if it does not answer.
+    """Ask one replica for its status. The result's id is empty if that fails.
 
-    With ``node_id``, ask again while another replica answers.
+    With ``node_id``, retry while a different replica responds (behind a load balancer).
     """
     url = place.url
     if not url:
@@ -508,10 +515,10 @@ def _refused(url: str, answer: JsonAnswer, token: Authorization) -> Replica:
 
 
 def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
-    """Ask a member at its address, or else where the other replicas reach it.
+    """Ask a member at its advertised URL, and then at the host of its Raft address.
 
-    A replica in a container can have the address of a port that is published to its
-    host. From other containers, that address leads elsewhere.
+    A replica in a container may advertise a loopback port that is published on its
+    host. From other containers, that address does not reach the replica.
     """
     first = _as_member(member.node_id, ask_one(_place_of(member)))
     second_url = _second_url(member)
@@ -537,7 +544,8 @@ def _second_url(member: Member) -> str:
     Empty if the member's own URL works from anywhere, or if that host is this machine.
     """
     own, url = own_replica.settings(), urlsplit(member.http)
-    # A refused replica has not learnt the Raft address, so fall back on the settings.
+    # A replica that its peers refuse does not know their Raft addresses, so fall back
+    # on the local settings.
     raft = split_host_port(member.raft) or own.cluster.peers.get(member.node_id)
     if not raft or is_loopback(raft[0]) or not is_loopback(url.hostname or "localhost"):
         return ""
@@ -560,9 +568,9 @@ def _known_url(reported: str) -> str:
 class _Response(NamedTuple):
     status: int
     content: bytes
-    # The replica that has sent it; empty if it does not say.
+    # The replica that sent the response; empty if the header is missing.
     node_id: str
-    # Set if the URL gave no connection, and this address did.
+    # The IP address that was used, if connecting by URL failed.
     ip_address: str
 
     def is_from_other(self, node_id: str) -> bool:
@@ -576,9 +584,9 @@ def _get_from(
     token: Authorization,
     timeout_s: float = EACH_TIMEOUT_S,
 ) -> _Response:
-    """Ask again while another replica answers, as it does behind a load balancer.
+    """GET a path, and retry while a load balancer routes us to a different replica.
 
-    All tries share the time. Returns the last response. Raises one of FAILURES.
+    All tries share one timeout. Returns the last response. Raises one of FAILURES.
     """
     left_s, give_up_at_s = timeout_s, time.monotonic() + timeout_s
     for _ in range(MAX_BALANCED_TRIES):
@@ -590,9 +598,9 @@ def _get_from(
 
 
 def _get(place: Place, path: str, token: Authorization, timeout_s: float) -> _Response:
-    """Ask by the URL; if that gets no answer, at the IP address.
+    """GET a path by the URL, and by the IP address if that gets no response.
 
-    Both attempts share the time. Raises one of FAILURES.
+    Both attempts share one timeout. Raises one of FAILURES.
     """
     ip_address, node_id = place.ip_address, ""
 

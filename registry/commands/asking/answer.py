@@ -1,4 +1,4 @@
-"""What one replica has answered, for the command line."""
+"""A replica's HTTP response, parsed for the command line."""
 
 import json
 from dataclasses import dataclass
@@ -13,30 +13,30 @@ from registry.errors import TokenRequired, UnknownToken
 from registry.wire.problems import Problem
 from registry.wire.reading import read
 
-# The codes of refusals that another token would avoid.
+# The error codes for a missing or unknown token.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
 GIVE_A_TOKEN = f"set {FILE_SETTING} to a token file, or use --token-file"
 
 
 @dataclass(frozen=True, slots=True)
 class JsonAnswer:
-    """The HTTP status and the parsed body. Another program may have sent them."""
+    """An HTTP status and parsed body. The server may not be a registry at all."""
 
     status: int
     # The JSON value, or the beginning of a text that is not JSON.
     body: object
-    # An earlier try, at another replica, may have taken effect already.
+    # True if the request was retried, and an earlier try may have taken effect already.
     repeated: bool = False
-    # How long the replica has heard no leader: the answer may be that old.
+    # How long the replica has had no contact with a leader; the data may be that stale.
     age_ms: int = 0
-    # The replica that has answered, if ``ask`` chose it.
+    # The URL of the replica that responded. Only ``ask`` sets it.
     url: str = ""
 
     @classmethod
     def of(
         cls, status: int, content: bytes, *, repeated: bool = False, age_ms: int = 0
     ) -> JsonAnswer:
-        """Read the content of an answer."""
+        """Parse the body of a response."""
         try:
             body: object = json.loads(content)
         except ValueError:
@@ -44,29 +44,29 @@ class JsonAnswer:
         return cls(status, body, repeated, age_ms)
 
     def read[T](self, kind: type[T]) -> T:
-        """Return the body as its wire type. Raises Unavailable if it is no such one."""
+        """Convert the body to a wire type. Raises Unavailable if it does not fit."""
         return read_as(self.body, kind)
 
     @property
     def refusal(self) -> Problem:
-        """The problem document. Its code is empty if the answer is something else."""
+        """The problem document. Its code is empty if the body is something else."""
         try:
             return self.read(Problem)
         except Unavailable:
             return read_as({}, Problem)
 
     def field(self, name: str) -> object:
-        """Look up a field; None if it is missing, or the answer is not an object."""
+        """Look up a field; None if it is missing, or the body is not an object."""
         return self.body.get(name) if isinstance(self.body, dict) else None
 
     def fields(self) -> dict[str, object]:
-        """Return the answer as an object. Raises Unavailable if it is no object."""
+        """Return the body as a dict. Raises Unavailable if it is not a JSON object."""
         if not isinstance(self.body, dict):
             raise Unavailable(NOT_A_REGISTRY)
         return self.body
 
     def items(self, name: str) -> list[dict[str, object]]:
-        """Return a field that lists objects. Raises Unavailable if it is no list."""
+        """Return a field that lists objects. Raises Unavailable if it is not a list."""
         if not isinstance(self.field(name), list):
             raise Unavailable(NOT_A_REGISTRY)
         return objects_in(self.field(name))
@@ -102,9 +102,10 @@ def read_as[T](document: object, kind: type[T]) -> T:
 
 
 def as_sent(value: object, sent: object) -> object:
-    """Return ``value`` as JSON, with the fields of ``sent`` that its types do not know.
+    """Convert ``value`` to JSON, and add the unknown fields of ``sent`` back.
 
-    ``value`` was read from ``sent``. Its lists of services may have been filtered.
+    ``value`` was parsed from the JSON ``sent``, which may have fields that our types
+    lack. Lists of services in ``value`` may have been filtered since.
     """
     return _merged(msgspec.to_builtins(value), sent)
 
@@ -122,5 +123,5 @@ def _merged(known: object, sent: object) -> object:
 
 
 def objects_in(value: object) -> list[dict[str, object]]:
-    """Return the objects in a JSON list; none if the value is no list."""
+    """Return the objects in a JSON list, or an empty list for any other value."""
     return [v for v in value if isinstance(v, dict)] if isinstance(value, list) else []

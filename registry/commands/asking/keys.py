@@ -1,8 +1,8 @@
 """Reads and writes keys for the command line, through Consul's routes.
 
-Every function raises CommandFailed if the token lacks the right, and Unavailable if no
-replica can answer. Neither looks like an absent key. Every write names the index that
-it replaces, so a repeated or late request cannot overwrite a newer value.
+Every function raises CommandFailed if the token lacks the permission, and Unavailable
+if no replica can answer. Neither looks like an absent key. Every write names the index
+that it replaces, so a repeated or late request cannot overwrite a newer value.
 """
 
 import json
@@ -22,16 +22,20 @@ from registry.errors import NoLeader, NotPermitted, TooManyRequests
 from registry.state.keys.limits import KEY_LIMITS, MAX_OPERATIONS, MAX_TRANSACTION_BYTES
 from registry.wire.keys import Keys
 
-# A full store, in base64 and JSON.
+# The largest response to read: the whole key-value store, as base64 in JSON.
 MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
-# How often a write without an index starts again after another client was faster.
+# How many times a write without an index is tried when other clients write first.
 MAX_TRIES = 20
 _STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
 
 
 @dataclass(frozen=True, slots=True)
 class StoredKey:
-    """``index`` is the ModifyIndex, or 0 if absent. ``session`` has locked the key."""
+    """A key with its value.
+
+    ``index`` is Consul's ModifyIndex, or 0 if the key does not exist. ``session`` is
+    the id of the session that has locked the key, if any.
+    """
 
     key: str
     value: bytes = b""
@@ -44,7 +48,7 @@ class StoredKey:
         return (other and (other.value, other.flags)) == (self.value, self.flags)
 
     def refuse_if_locked(self, *, force: bool) -> None:
-        """Raise CommandFailed, since a write could mislead the holder of the lock."""
+        """Raise CommandFailed for a locked key, as a write could mislead its holder."""
         if self.session and not force:
             text = f"{self.key} is locked by the session {self.session}"
             raise CommandFailed(text).with_hint("to change it anyway, add --force")
@@ -56,7 +60,7 @@ def read_key(urls: list[str], key: str) -> StoredKey | None:
 
 
 def read_keys(urls: list[str], keys: Iterable[str]) -> dict[str, StoredKey]:
-    """Return those of the keys that exist."""
+    """Read several keys. Keys that do not exist are left out."""
     found = (
         _stored(result["KV"])
         for batch in batches(map(StoredKey, keys))
@@ -66,12 +70,12 @@ def read_keys(urls: list[str], keys: Iterable[str]) -> dict[str, StoredKey]:
 
 
 def read_tree(urls: list[str], prefix: str) -> list[StoredKey]:
-    """Return the readable keys that begin with a text, sorted, as of one moment."""
+    """Return the readable keys under a prefix, sorted, from a single read."""
     return list(keys_in(ask_key(urls, "GET", prefix, recurse="")))
 
 
 def sees_whole_tree(urls: list[str], prefix: str) -> bool:
-    """True if the token may read every key that could begin with this text."""
+    """True if the token may read every possible key under this prefix."""
     path = path_of("keys", prefix=prefix or None, limit=1)
     return ask(urls, "GET", path, has="whole").read(Keys).whole
 
@@ -94,7 +98,7 @@ def write_key(
         answer = ask_key(urls, method, key, value, cas=old.index, flags=new.flags)
         if answer.field("result") is True:
             return True
-        # A repeated deletion answers true by itself.
+        # Only a write needs this check: a retried deletion returns true anyway.
         may_have_worked = answer.repeated and value is not None
         if may_have_worked and new.has_content_of(read_key(urls, key)):
             return True
@@ -106,19 +110,20 @@ def write_key(
 
 
 def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Write all keys of one of ``batches``. False if one is no longer at its index."""
-    if len(batch) == 1:  # The largest values do not fit into a transaction.
+    """Write one batch atomically. False if a key's index has changed."""
+    # Write a single key directly, as the largest values do not fit into a transaction.
+    if len(batch) == 1:
         one = batch[0]
         return write_key(urls, one.key, one.value, flags=one.flags, index=one.index)
     if _transact(urls, "cas", batch) is not None:
         return True
-    # An earlier try may have worked, and its answer was lost.
+    # An earlier try may have worked, and its response was lost.
     now = read_keys(urls, (one.key for one in batch))
     return all(one.has_content_of(now.get(one.key)) for one in batch)
 
 
 def delete_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Delete all keys of one of ``batches``. False if one exists at another index."""
+    """Delete one batch atomically. False if a key exists with a different index."""
     return _transact(urls, "delete-cas", batch) is not None
 
 
@@ -166,7 +171,7 @@ def _stored(sent: dict[str, Any]) -> StoredKey:
 def ask_key(
     urls: list[str], method: str, key: str, value: bytes | None = None, **query: object
 ) -> JsonAnswer:
-    """Ask ``/v1/kv/KEY``. The answer has Consul's ``result`` and ``index``."""
+    """Request ``/v1/kv/KEY``. The response has Consul's ``result`` and ``index``."""
     if mistake := key_mistake(key):
         raise WrongSetting(f"the key {key!r} is not valid: {mistake}")
     return _ask(urls, method, path_of("v1", "kv", *key.split("/"), **query), value)
@@ -182,17 +187,19 @@ def _ask(urls: list[str], method: str, path: str, body: object) -> JsonAnswer:
 
 
 def _as_native(response: HTTPResponse) -> tuple[int, bytes]:
-    """Turn an answer of Consul's API into a JSON object, or a problem document."""
+    """Turn a response of Consul's API into a JSON object, or a problem document."""
     status, headers = response.status, response.headers
     content = read_answer(response, MAX_JSON_BYTES)
     if response.length:
         raise IncompleteRead(b"")
     code, index = headers["X-Registry-Code"], headers["X-Consul-Index"]
     warning = headers["X-Registry-Warning"]
-    if status == 404 and (code or warning):  # Only a bare 404 means "no such key".
+    # Only a 404 without a code or a warning means "no such key".
+    if status == 404 and (code or warning):
         status, code, content = 403, NotPermitted.code, content or warning.encode()
     if code:
-        # 500 stands for every temporary failure, after which a write may have happened.
+        # Consul's API uses 500 for every temporary failure. Unless the code says
+        # otherwise, map it to 504, because a write may have taken effect.
         status = _STATUSES.get(code, 504) if status == 500 else status
         detail = content.decode(errors="replace")
         problem = {"status": status, "code": code, "detail": detail}

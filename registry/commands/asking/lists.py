@@ -1,6 +1,7 @@
-"""Lists of all services, or of the part that the token may discover.
+"""Lists that cover all services, or only those that the token may discover.
 
-A terminal gets the part with a note. A script would miss it, so it needs `--permitted`.
+A terminal gets the partial list with a note. A script would not see the note, so it
+must ask for the partial list with `--permitted`.
 """
 
 import click
@@ -18,18 +19,18 @@ permitted_option = click.option(
 
 
 class Lists:
-    """Reads lists for one command, and remembers whether any was a part."""
+    """Reads lists for one command, and remembers whether any was partial."""
 
     def __init__(self, output: str, *, permitted: bool) -> None:
         wants_part = permitted or (output != "json" and is_terminal())
-        # The value of the request's option.
+        # The value of the query parameter `permitted`.
         self.permitted = "true" if wants_part else None
         self.is_partial = False
 
     def ask(
         self, urls: list[str], name: str, **query: object
     ) -> list[dict[str, object]]:
-        """Like ``ask_pages``."""
+        """Read all pages of a list, like ``ask_pages``, and note if it is partial."""
         try:
             pages = list(each_page(urls, name, **query, permitted=self.permitted))
         except CommandFailed as error:
@@ -41,17 +42,20 @@ class Lists:
         return [item for page in pages for item in page.items(name)]
 
     def fields(self) -> dict[str, object]:
-        """Return the field that marks a JSON document as a part."""
+        """Return the field that marks a JSON document as partial, if it is."""
         return {"partial": True} if self.is_partial else {}
 
     def note_part(self) -> None:
-        """Say so if the output is a part."""
+        """Print a note if the output is partial."""
         if self.is_partial:
             note(f"this shows {PART}")
 
 
 def _has_part(urls: list[str]) -> bool:
-    """False for replicas before 0.5.0, and for a token without ``discover``."""
+    """True if --permitted would work.
+
+    It needs replicas of 0.5.0 or newer, and a token with the ``discover`` permission.
+    """
     try:
         ask(urls, "GET", "/services?permitted&limit=1")
     except CommandFailed:

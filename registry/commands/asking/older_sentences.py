@@ -1,14 +1,14 @@
-"""Derives the codes in `GET /cluster` from the sentences of 0.4.0 and earlier.
+"""Derives the codes of `GET /cluster` for 0.4.0 and earlier, which send only text.
 
-The phrases are those of the releases, so they never change. Only the codes that
-findings depend on are derived.
+The phrases below come from those releases, so they never change. Only the codes that
+the doctor's findings depend on are derived.
 """
 
 import re
 
 from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 
-# The first phrase with which ``waiting_for`` begins counts.
+# The first phrase that is a prefix of ``waiting_for`` gives the code.
 _WAITING = {
     "all members, to found the cluster": WaitingCode.FOUNDING,
     "more members of its cluster": WaitingCode.MORE_MEMBERS,
@@ -22,7 +22,7 @@ _CERTIFICATES = {
 
 
 def add_codes(status: Cluster) -> None:
-    """Give codes to the sentences that came without any."""
+    """Fill in the codes that an older replica did not send."""
     codes = (c for start, c in _WAITING.items() if status.waiting_for.startswith(start))
     status.waiting_code = status.waiting_code or next(codes, "")
     for member in status.members:
@@ -42,6 +42,7 @@ def _add_trouble_codes(member: Member) -> None:
             if why.startswith("it has expired"):
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
-    # Skip the address, which may be hockey:8101. The result of a trial has none.
+    # Skip the address, as a host such as hockey:8101 would match "key". The message
+    # from a trial connection has no address.
     if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

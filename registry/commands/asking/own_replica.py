@@ -1,8 +1,8 @@
-"""The replica whose settings a command shares, and what they say about reaching it.
+"""Finds and reaches the local replica, whose environment a command runs in.
 
 `docker exec`, `kubectl exec` and `deploy/registry` run a command in the environment of
-a replica. There it needs no other settings: it uses that replica's socket, and trusts
-the authority beside its certificate.
+a replica. There the command needs no other settings: it uses that replica's admin
+socket, and trusts the CA file next to the replica's certificate.
 """
 
 import os
@@ -23,15 +23,16 @@ from registry.support.outbound import client_tls
 
 
 def settings() -> Config:
-    """Return the settings of that replica; defaults if there is none."""
+    """Return the local replica's settings, or the defaults if there is none."""
     return read_unchecked(os.environ)
 
 
 def admin_socket(own: Config, url: str) -> Path | None:
-    """Return the socket of the replica at this address, if we may use it.
+    """Return the local replica's admin socket, if ``url`` means that replica.
 
-    It needs no token. It stands in for the default address, and for the replica's own
-    port on this machine. Other users cannot open it, and use the network.
+    The socket needs no token. It is used in place of the default address, and of the
+    replica's own port on this machine. For users who cannot open the socket, the result
+    is None, and the command uses the network.
     """
     if not own.cluster.data_dir or not is_own(own, url):
         return None
@@ -47,7 +48,7 @@ def is_own(own: Config, url: str) -> bool:
 
 
 def named_authorities(urls: Sequence[str]) -> ssl.SSLContext | None:
-    """As ``authorities.tls_context``, but raises WrongSetting."""
+    """Like ``authorities.tls_context``, but raises WrongSetting."""
     try:
         return authorities.tls_context(urls)
     except ValueError as error:
@@ -55,11 +56,11 @@ def named_authorities(urls: Sequence[str]) -> ssl.SSLContext | None:
 
 
 def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
-    """Return how to reach these replicas by https; None if none is reached so.
+    """Return the TLS context for these URLs, or None if none of them uses https.
 
-    The authority beside the replica's certificate is trusted in addition to those of
-    SERVICE_REGISTRY_CA_FILE, or else to the system's. So is the certificate itself,
-    which may have no other authority. Raises WrongSetting.
+    The context trusts the CAs of SERVICE_REGISTRY_CA_FILE, or else the system's. It
+    also trusts the CA file next to the local replica's certificate, and that
+    certificate itself, which may be self-signed. Raises WrongSetting.
     """
     context = named_authorities(urls)
     if context is None:
@@ -67,16 +68,18 @@ def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
     if not authorities.ca_file():
         if not own.tls.cert_file:
             return client_tls.system_https(is_operator=True)
-        context = client_tls.verifying()  # The shared one must not be changed.
+        # Make a new context, as the shared one must not be changed.
+        context = client_tls.verifying()
     client_tls.as_operator(context)
     if not own.tls.cert_file:
         return context
     certificate = Path(own.tls.cert_file)
     for file in (certificate, *map(certificate.with_name, AUTHORITIES)):
-        with suppress(OSError):  # It is missing or empty: a public one signs.
+        # The CA file is missing or empty if a public CA signed the certificate.
+        with suppress(OSError):
             context.load_verify_locations(file)
-    # With tokens no client needs a certificate, and one that is not accepted is worse
-    # than none.
+    # Present a client certificate only if there are no tokens. With tokens it is not
+    # needed, and a rejected certificate would fail the connection.
     if own.tls.client_ca_file and not own.auth.tokens_file:
         with suppress(OSError):
             context.load_cert_chain(own.tls.cert_file, own.tls.key_file, password="")

@@ -1,8 +1,8 @@
-"""Asks the first replica that can answer, for the command line.
+"""Sends a command's request to the first replica that can answer it.
 
-Each request may be repeated (reads, deregistrations, registrations under an id that we
-chose), so if a replica cannot be reached or cannot answer, the next one gets the same
-request. `all_replicas` asks every one.
+Every request is safe to repeat (reads, deregistrations, registrations under an id that
+we chose). So if a replica is unreachable or unavailable, the next one gets the same
+request. To ask every replica, use `all_replicas`.
 """
 
 import re
@@ -69,27 +69,30 @@ from registry.wire.login import LoginOptions
 
 AGENT = "registry-cli"
 ELSEWHERE = f"name others with --url or {URL_SETTING}"
-# The replica, or the way to it, cannot answer now; another one may.
+# HTTP statuses after which the next replica is tried: this one, or a proxy in front of
+# it, is unavailable.
 UNAVAILABLE = (502, 503, 504)
 TOKEN_WITHHELD = (
     "it needs a token, but ours is sent by https only, because another address is https"
 )
-# A token may permit few requests a second, and some commands need several.
+# After a 429 response, pause and retry: a token's rate limit may be low, and some
+# commands need several requests.
 PAUSE_S = 1.0
 MAX_PAUSES = 3
-# If a replica has heard no leader for so long, another one is asked, too.
+# If a replica has had no contact with a leader for this long, its data counts as stale,
+# and the other replicas are asked, too.
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
-# How long that second replica may take.
+# The timeout for those other replicas, once we have a stale response to fall back on.
 BETTER_ANSWER_S = 3.0
-# How long a replica may take to say whether it hears a leader.
+# The timeout of the quick `GET /cluster` that checks whether a replica has a leader.
 LOOK_S = 1.0
 SILENT = "it does not answer"
 PAGE = 1000
 MAX_PAGES = 1000
 LOGIN_PATH = "/access/login"
-# In a command's memory: True if it may use a saved login.
+# A key of ``_command_memory``. Its value is True if the command may use a saved login.
 _MAY_USE_LOGIN = "may use a login"
 
 
@@ -99,17 +102,18 @@ _MAY_USE_LOGIN = "may use a login"
 def target_options[F: Callable[..., object]](
     command: F, *, has_ca_option: bool = True, uses_login: bool = True
 ) -> F:
-    """Give a command all that it needs to ask a cluster.
+    """Add the options and error handling that a command needs to reach a cluster.
 
-    It gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and tells about
-    long waits. Its errors say so if there is no leader. Arguments that are empty or not
-    UTF-8 are refused.
+    The command gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and
+    prints a notice during long waits. Its errors mention a missing leader. Arguments
+    that are empty or not UTF-8 are refused.
     """
 
     @wraps(command)
     def checked(**values: object) -> object:
         context = click.get_current_context()
-        # Until the context is closed, so that a group's files count for its commands.
+        # Keep the files in use until the context closes, so that a group's files also
+        # apply to its subcommands.
         context.with_resource(login_files.in_use(context.params))
         values.pop(login_files.TOKEN)
         values.pop(login_files.CA, None)
@@ -159,7 +163,8 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
         told = Unavailable(f"the cluster has no leader: {error.message}", error.problem)
         return told.with_hint(f"try: {login_files.command_line('doctor')}")
     # The client library's errors do not say how a command gets its token.
-    is_explained = "-token-file" in error.message  # Also that of a sync's source.
+    # This also matches the token option for a sync's source.
+    is_explained = "-token-file" in error.message
     if f"({TokenRequired.code})" not in error.message:
         return error
     if not is_explained:
@@ -175,7 +180,10 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
 
 
 def _lacks_leader(error: Unavailable, url: str) -> bool:
-    """Ask the replicas, unless the error tells: a write can also just time out."""
+    """True if the cluster has no leader.
+
+    Asks the replicas if the error is unclear, as it is when a write merely times out.
+    """
     tried = objects_in(error.problem.get("tried"))
     codes = {str(one["url"]): code_of_try(one) for one in tried}
     is_refusal = error.problem.get("detail") == Silence.REFUSED
@@ -184,7 +192,7 @@ def _lacks_leader(error: Unavailable, url: str) -> bool:
     if NoLeader.code in codes.values():
         return True
     urls = list(codes) or parse_urls(url)
-    # A replica that has just been silent is not asked again.
+    # Skip the replicas that have just failed to respond.
     answering = [one for one in urls if codes.get(one, True)]
     return _is_leaderless(_look_at(answering, urls))
 
@@ -203,7 +211,7 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
     except ValueError as error:
         shown, why = redact_address(text), str(error)
         if "@" in text:
-            # Other reasons may repeat a part of the password.
+            # Replace the parser's message, which may quote a part of the password.
             why = f"{NO_LOGIN}; give a token by --token-file or SERVICE_REGISTRY_TOKEN"
         raise WrongSetting(f"{name} {shown!r}: {why}") from None
     if not urls:
@@ -218,16 +226,16 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
 def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
-    Pass the addresses of the members that they name, too: if any address has https, the
-    token goes by http only to those that got it with the command's first request. An
-    empty address stands for an unknown one.
+    Include the member addresses that the replicas have reported. If any address uses
+    https, the token is sent over plain http only to addresses that already got it with
+    the command's first request. Empty addresses are unknown ones, and are ignored.
     """
     memory, known = _command_memory(), [url for url in urls if url]
     try:
         token = Authorization(known, former=memory.get("token"))
     except ValueError as error:
         raise WrongSetting(str(error)) from None
-    # A command's first addresses are those that the user has named.
+    # Look for a saved login only on the first call, whose addresses came from the user.
     may_log_in = "token" not in memory and memory.get(_MAY_USE_LOGIN)
     memory["token"] = token
     if may_log_in and not token.has_token and _use_login(known):
@@ -236,7 +244,7 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
 
 
 def allow_login(is_allowed: bool) -> None:
-    """Say whether this command may use a saved login, before its first request."""
+    """Set whether this command may use a saved login, before its first request."""
     _command_memory()[_MAY_USE_LOGIN] = is_allowed
 
 
@@ -253,7 +261,7 @@ def _use_login(urls: list[str]) -> bool:
     if own_replica.admin_socket(own_replica.settings(), urls[0]):
         return False
     in_use = saved.LoginInUse(login, lambda url: _login_options(url).cluster)
-    # Renew it now, or a slow issuer would look like a slow replica.
+    # Renew the login now, or a slow token issuer would look like a slow replica.
     if login.is_due() or login.has_expired():
         with suppress(*FAILURES):
             try:
@@ -266,7 +274,7 @@ def _use_login(urls: list[str]) -> bool:
 
 
 def _login_options(url: str) -> LoginOptions:
-    """Ask one replica, without a token. Raises one of FAILURES."""
+    """Get a replica's login options, without a token. Raises one of FAILURES."""
     answer = JsonAnswer.of(
         *request(url, "GET", LOGIN_PATH, token=None, timeout_s=ANSWER_TIMEOUT_S)
     )
@@ -278,13 +286,13 @@ def _login_options(url: str) -> LoginOptions:
         return LoginOptions("unknown", [])
 
 
-# -- why it takes long
+# -- explaining long waits
 
 
 def waiting_for_cluster(
     urls: list[str], what: str = "an answer of the cluster"
 ) -> AbstractContextManager[None]:
-    """As ``waiting_for``, but name the cluster's trouble instead, if it has any."""
+    """Like ``waiting_for``, but name the cluster's problem if it has one."""
     return waiting_for(lambda: _cause(urls, urls, what))
 
 
@@ -300,9 +308,9 @@ def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
 
 
 def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
-    """Return each replica's ``GET /cluster``, or in a few words why there is none.
+    """Get ``GET /cluster`` from each of ``asked``, or a short reason for its failure.
 
-    All ``urls`` together decide which replicas get the token.
+    ``urls`` is the user's full list, which decides which replicas get the token.
     """
 
     def look(url: str) -> JsonAnswer | str:
@@ -320,7 +328,7 @@ def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
         looks = {url: pool.submit(look, url) for url in asked}
     except RuntimeError:  # The command is exiting.
         return {}
-    # The time limit of a request does not cover its DNS query.
+    # A request's own timeout does not cover its DNS lookup.
     wait(looks.values(), LOOK_S)
     pool.shutdown(wait=False)
     return {url: one.result() if one.done() else SILENT for url, one in looks.items()}
@@ -354,18 +362,21 @@ def ask(
 ) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
-    ``has`` is a field that a registry always sends here. If it is missing, another
-    program has answered, and the next address is tried. ``read`` reads each answer,
-    whatever its status, and returns the JSON to parse. Returns an answer with status
-    2xx, or with the one status ``absent``. Raises CommandFailed for any other refusal,
-    Unavailable if no replica could answer. ``what`` names the answer if it takes long.
-    ``translate`` replaces ``read`` for another protocol, and also returns the status.
+    Returns a response with status 2xx, or with the status ``absent``. Raises
+    CommandFailed for any other refusal, and Unavailable if no replica could answer.
 
-    If a replica hears no leader, its list may be old. Then the others are asked, too;
-    if they know no better, the user is told.
+    - ``has`` names a field that a registry always sends for this path. If it is
+      missing, another program has responded, and the next address is tried.
+    - ``read`` reads each response, whatever its status, and returns the JSON to parse.
+    - ``translate`` replaces ``read`` for another protocol, and also returns the status.
+    - ``what`` describes the response in the notice about a long wait.
 
-    A replica that has timed out comes last for the rest of the command. A cluster of
-    more than three can lose several, so one short look finds the other silent ones.
+    A replica without contact to a leader may have stale data. Then the others are
+    asked, too. If all are stale, the newest response is returned with a warning.
+
+    A replica that has timed out is tried last for the rest of the command. A cluster of
+    more than three can lose several replicas, so after a timeout one quick parallel
+    probe finds the others that do not respond.
     """
     tried: list[dict[str, object]] = []
     old: list[JsonAnswer] = []
@@ -425,7 +436,8 @@ def ask(
             rotation.accepted()
             if has and has not in answer.body:
                 tried.append({"url": url, "detail": NOT_A_REGISTRY})
-            # A caller with its own ``read``, such as `snapshot save`, judges the age.
+            # A caller with its own ``read``, such as `snapshot save`, checks for stale
+            # data itself.
             elif age_ms < OLD_MS or read is not plain_http.read_answer:
                 return answer
             else:
@@ -496,7 +508,7 @@ def _command_memory() -> dict[str, Any]:
 
 
 def _say_once(topic: str, warning: str) -> None:
-    """A command may ask several times."""
+    """Print a warning once per command, even if it sends several requests."""
     warned = _command_memory()
     if not warned.get(topic):
         warned[topic] = True
@@ -512,7 +524,7 @@ def ask_pages(
 
 
 def each_page(urls: list[str], *segments: str, **query: object) -> Iterator[JsonAnswer]:
-    """Yield the answers that ``ask_pages`` reads."""
+    """Yield the response for each page of a list."""
     after = ""
     for _ in range(MAX_PAGES):
         path = path_of(*segments, **query, limit=PAGE, after=after or None)
@@ -525,11 +537,12 @@ def each_page(urls: list[str], *segments: str, **query: object) -> Iterator[Json
 
 
 def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:
-    """Make the error that lists why each replica gave no answer."""
+    """Make the error that lists why the request failed at each replica."""
     nothing_to_pick = [
         t["detail"] for t in tried if code_of_try(t) == NoAvailableInstance.code
     ]
-    if nothing_to_pick:  # The registry did answer: the service cannot take a call now.
+    # The registry did respond: the service has no available instance.
+    if nothing_to_pick:
         return Unavailable(str(nothing_to_pick[0]), tried=tried)
     detail = silence_of(each["detail"] for each in tried).value
     lines = [detail, *(f"{each['url']}: {each['detail']}" for each in tried)]

@@ -78,12 +78,12 @@ def _row(one: Breaker) -> tuple[object, ...]:
 
 
 def time_limit(breaker: Breaker) -> str | None:
-    """Return for how long an operator has forced a breaker; None without a limit."""
+    """Format the time limit of a forced breaker. None if there is no limit."""
     return f"{breaker.limit_ms / 1000:g} s" if breaker.limit_ms else None
 
 
 def _add_order(action: str, summary: str, options: str = "") -> None:
-    """Add the subcommand that sends this order to the breaker of one instance."""
+    """Add the subcommand that applies this action to one instance's breaker."""
     forces = action != "reset"
 
     @click.argument("service", shell_complete=service_names)

@@ -31,7 +31,7 @@ _ask = partial(ask_upgraded, subject="expectations")
 
 class _Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Click takes a negative number for an option."""
+        """Explain a negative NUMBER, which Click would report as an unknown option."""
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -107,9 +107,9 @@ def _show(urls: list[str], name: str, output: str) -> None:
 
 
 def _change(urls: list[str], name: str, number: int | None, output: str) -> None:
-    """Set or remove an expectation. The token need not be allowed to see the state."""
+    """Set or remove an expectation. This works even if the state cannot be read."""
     before, path = state_of(urls, name), path_of("services", name, "expectation")
-    # An expectation makes a name known, so search for similar ones first.
+    # Search for similar names first: once it has an expectation, the name is known.
     unknown = unknown_name(urls, name) if before and before.health == "unknown" else ""
     if number is None:
         answer = _ask(urls, "DELETE", path, has="instances")

@@ -79,7 +79,7 @@ def _row(m: ListedMachine) -> tuple[object, ...]:
 def _wide_row(m: ListedMachine) -> tuple[object, ...]:
     use = m.usage
     counts = (use.listed, use.unhealthy, use.cut_off, use.lost) if use else (None,) * 4
-    # Without a record, nothing says that the machine itself is healthy.
+    # A machine without a record has no known status of its own, so show none.
     status = m.status if use and use.has_record else None
     return m.name, m.addresses, status, m.instance_count, *counts, m.cause
 

@@ -1,4 +1,4 @@
-"""`registry policy NAME`: show, change and undo how a service is routed to."""
+"""`registry policy NAME`: show, change and undo a service's routing policy."""
 
 import json
 from contextlib import suppress
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 
 COLUMNS = ("field", "value", "")
 HISTORY_COLUMNS = ("undo", "at", "by", "change")
-# Fields of an answer that are not part of the policy.
+# Fields of a response that are not part of the policy.
 ANSWER_FIELDS = (*PolicyHeader.__struct_fields__, "warnings")
 # Begins each line of explanation in the editor.
 COMMENT = "// "
@@ -72,7 +72,8 @@ MAX_CHARS = 64 * 1024
 # UTF-16 and letters beyond ASCII take more bytes than characters.
 MAX_FILE_BYTES = 4 * MAX_CHARS
 SETTING = "(the registry's setting)"
-# Scripts may say `reset history`, and mean a service with that name.
+# Subcommands that can also be service names: in existing scripts, `policy reset
+# history` resets a service called "history".
 ALSO_NAMES = ("history", "undo")
 SHOW_OPTIONS = ("--url", "--token-file", "--ca-file", "--output", "--all")
 NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
@@ -180,7 +181,8 @@ def set_(
       registry policy shop set policy.json
     """
     try:
-        # Replaces any present policy; the file may come from another service.
+        # `set` replaces any current policy, and the file may come from another service,
+        # so ``parsed`` drops the position and the service's name.
         document = parsed(decode(file.read(MAX_FILE_BYTES)))
     except ValueError as error:
         name = getattr(file, "name", "<stdin>")
@@ -232,7 +234,7 @@ def reset(url: str, output: str) -> None:
 
     path = path_of("services", _name(), "policy")
     answer = ask(urls, "DELETE", path, has="service_name", read=read)
-    # After a lost answer, the first try may have removed it.
+    # If the request was retried, the first try may have removed the policy.
     is_in_vain = changed == "false" and not answer.repeated
     in_vain = f"nothing changed: {_name()} has no policy of its own"
     if is_in_vain and is_terminal() and output != "json":
@@ -305,7 +307,8 @@ def undo(count: int | None, url: str, output: str) -> None:
     changes = answer.read(PolicyChanges).changes
     done = next((one for one in changes if one.restores == wanted.position), None)
     what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
-    said = done.summary[1:] if done else []  # The first one only says "undo".
+    # The first sentence of the summary only says "undo".
+    said = done.summary[1:] if done else []
     print_result(output, answer.body, f"{_name()}: back to {what}", *said)
     say_warnings(answer)
     _report_shares(urls, wanted.policy or {})
@@ -345,7 +348,8 @@ def edit(url: str, output: str) -> None:
                 raise
             answer = _ask(urls, "GET")
             position, theirs = answer.read(PolicyHeader).position, policy_of(answer)
-            # If the policy is ours, an earlier try worked, and its answer was lost.
+            # If the stored policy equals ours, an earlier try worked, and its response
+            # was lost.
             if differing(theirs) == differing(wanted):
                 return _report_set(urls, answer, output)
             comments = [CHANGED, *text_of(differing(theirs)).splitlines()]
@@ -366,7 +370,7 @@ def rows(document: Document) -> list[tuple[object, ...]]:
 
 
 def policy_of(answer: JsonAnswer) -> Document:
-    """Return the policy of an answer. Raises CommandFailed."""
+    """Extract the policy from a response. Raises CommandFailed."""
     return {key: v for key, v in answer.fields().items() if key not in ANSWER_FIELDS}
 
 
@@ -377,7 +381,7 @@ def mistakes_of(answer: JsonAnswer) -> list[str]:
 
 
 def parsed(text: str) -> Document:
-    """Parse a policy, without the fields that answers add. Raises ValueError."""
+    """Parse a policy, without the fields that responses add. Raises ValueError."""
     if len(text) > MAX_CHARS:
         raise ValueError(f"it has more than {MAX_CHARS} characters")
     document = parse_json(text)
@@ -387,12 +391,12 @@ def parsed(text: str) -> Document:
 
 
 def text_of(document: Document) -> str:
-    """Return a document as it stands in the editor."""
+    """Format a document for the editor."""
     return json.dumps(document, indent=2, ensure_ascii=False) + "\n"
 
 
 def commented(lines: list[str]) -> str:
-    """Return lines as comments of the editor."""
+    """Format lines as comments for the editor."""
     return "".join(f"{COMMENT}{line}\n" for line in lines)
 
 
@@ -437,7 +441,8 @@ def _done(answer: JsonAnswer, output: str, what: str) -> None:
 def _with_release(urls: list[str], document: Document) -> Document:
     """Add the split of the present release, if there is one. Raises CommandFailed.
 
-    With the position, the write is refused if the split changes meanwhile.
+    The result includes the policy's position, so that the write is refused if the split
+    changes meanwhile.
     """
     answer = _ask(urls, "GET", consistent="true")
     position: Document = {"position": answer.read(PolicyHeader).position}
@@ -448,7 +453,8 @@ def _with_release(urls: list[str], document: Document) -> Document:
     wanted = rules.read(document, _name())
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
-    # A release keeps the conditions of the route that it has replaced.
+    # The file's default route may be absent, the release's own route, or the route that
+    # the release replaced (whose conditions the split keeps).
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"
@@ -462,21 +468,21 @@ def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
     _done(answer, output, "policy set")
     _warn_if_unknown(urls)
     _report_shares(urls, policy_of(answer))
-    with suppress(CommandFailed):  # The token may lack the right to look up.
+    with suppress(CommandFailed):  # The token may lack the `discover` permission.
         for found in ask(urls, "GET", path_of("why", q=_name())).read(Why).findings:
             if found.code == "unrouted":
                 say(f"registry: {found.text}", err=True)
 
 
 def _report_shares(urls: list[str], document: Document) -> None:
-    """Say where the calls go now. Scripts read stdout, so this is a note."""
+    """Print where the calls go now. It goes to stderr, as scripts read stdout."""
     if (preview := _preview_if_possible(urls, document)) is not None:
         note(*share_lines(preview, is_compared=False))
         _warn(preview)
 
 
 def _warn_of_canary(urls: list[str]) -> None:
-    """An undo can bring back a canary, but not the command that has watched it."""
+    """Warn if an undo has brought back a canary, which no command is watching."""
     with suppress(CommandFailed):
         canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:
@@ -487,9 +493,9 @@ def _warn_of_canary(urls: list[str]) -> None:
 
 
 def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:
-    """Return None for a policy that leaves all calls to all instances."""
+    """Preview a policy with routes or failover. None for others, or on an error."""
     if document.get("routes") or document.get("failover"):
-        # The replica may be older, or the token may lack the right to look up.
+        # The replica may be older, or the token may lack the `discover` permission.
         with suppress(CommandFailed):
             return _ask(urls, "POST", document, "preview").read(PolicyPreview)
     return None
@@ -504,7 +510,7 @@ def _warn_if_unknown(urls: list[str]) -> None:
 
 
 def _unknown(urls: list[str]) -> list[str]:
-    """Return a sentence if the name may be mistyped."""
+    """Return a warning if the service is unknown, as its name may be mistyped."""
     if is_known(urls, _name()):
         return []
     known = callers_of(urls, _name())
@@ -516,7 +522,7 @@ def _unknown(urls: list[str]) -> list[str]:
 
 
 def _before(urls: list[str], known: PolicyChanges, count: int | None) -> ChangeOfPolicy:
-    """Return what was in force before the last changes. Raises CommandFailed."""
+    """Return the history entry that an undo would restore. Raises CommandFailed."""
     changes, name = known.changes, _name()
     places = undoable(changes)
     if not places:
@@ -525,7 +531,7 @@ def _before(urls: list[str], known: PolicyChanges, count: int | None) -> ChangeO
         raise CommandFailed("\n  ".join([f"nothing to undo: {why}", *_unknown(urls)]))
     restored = changes[places[0]].restores
     if count is None and restored is not None:
-        # A repeated command must not bring back the policy that it has just removed.
+        # Running `undo` twice must not silently redo the change that was just undone.
         lines = ["nothing changed: the last change was an undo already"]
         lines.append(f"to take that undo back: {_line('undo', '1')}")
         for number, place in enumerate(places, 1):
@@ -546,7 +552,7 @@ def _origin(change: ChangeOfPolicy) -> str:
 
 
 def _understood(document: Document) -> Policy | None:
-    """Return None if a newer version has set fields that sentences would leave out."""
+    """Parse a policy. None if it has fields that this version does not know."""
     with suppress(msgspec.ValidationError):
         known = msgspec.convert(document, Policy)
         return known if full(known) == document else None
@@ -568,7 +574,7 @@ def _ask(
     *below: str,
     **query: str,
 ) -> JsonAnswer:
-    """Ask about the policy. A policy with mistakes returns their answer, with 400."""
+    """Send a request about the policy. A 400 for an invalid policy is returned."""
     path = path_of("services", _name(), "policy", *below, **query)
     absent = 400 if method == "PUT" or below == ("preview",) else 0
     try:

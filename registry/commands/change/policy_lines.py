@@ -1,4 +1,4 @@
-"""What `registry policy` says of a policy, its preview and its history. Pure."""
+"""Formats a policy, its preview and its history for `registry policy`."""
 
 from collections.abc import Iterator, Sequence
 
@@ -24,7 +24,7 @@ NO_VERSION = "(no version)"
 
 
 def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]:
-    """Say what is set. With a preview, each route also has its real shares."""
+    """Describe a policy. With a preview, also show each route's real shares."""
     routes = routes_of(policy).values() if policy.routes else ()
     for place, route in enumerate(routes):
         yield wording.route_sentence(route, policy)
@@ -34,7 +34,7 @@ def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]
 
 
 def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
-    """Say where each route's calls go, and if ``is_compared``, where they go now."""
+    """Show each route's shares. ``is_compared`` adds the current ones beside them."""
     policy = Policy(routes=tuple(Route(one.match) for one in preview.routes))
     for route, one in zip(policy.routes, preview.routes, strict=True):
         if shares := _shares(one, is_compared=is_compared):
@@ -42,7 +42,7 @@ def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
 
 
 def undoable(changes: Sequence[ChangeOfPolicy]) -> list[int]:
-    """Return the places of the changes that `undo` counts, newest first."""
+    """Return the list positions of the changes that `undo` counts, newest first."""
     return [place for place, one in enumerate(changes[:-1]) if not one.is_automatic]
 
 
@@ -74,9 +74,10 @@ def _pct(pct: float) -> str:
 
 
 def retry_notes(name: str, document: object) -> list[str]:
-    """Warn of a ``retry`` that is stored as if it were left out.
+    """Warn if a ``retry`` has only default values, and so has no effect.
 
-    One with all fields was probably copied from an answer, and gets no warning.
+    A ``retry`` with all fields was probably copied from a response, and gets no
+    warning.
     """
     retry = document.get("retry") if isinstance(document, dict) else None
     is_partial = isinstance(retry, dict) and 0 < len(retry) < len(

@@ -1,4 +1,4 @@
-"""`registry purge`: remove what a client has leaked."""
+"""`registry purge`: removes leaked registrations, keys and more in bulk."""
 
 import sys
 from collections.abc import Iterator
@@ -14,9 +14,9 @@ from registry.commands.printing.output import note, print_result
 from registry.support.names.prefix_patterns import prefix_of
 from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
 
-# A preview reads all things of a kind, while a busy replica serves others first.
+# A preview scans all objects of a kind, and a busy replica serves other requests first.
 TIMEOUT_S = 60.0
-# By kind: what is removed, and what it means that such a thing is in use.
+# For each kind: the noun for its objects, and why such objects count as in use.
 WORDS = {
     "services": ("registrations", "they send heartbeats, pass checks or are synced,"
         " or their service has callers and they may be alive"),
@@ -71,7 +71,8 @@ def purge(
 
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
-    # A leak of generated names often shares its prefix with names that people chose.
+    # Leaked names usually end in a number, and often share their prefix with real
+    # names. So by default, keep the unnumbered ones if they are a minority.
     kept = found.unnumbered
     if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
         query["numbered"] = True

@@ -57,7 +57,7 @@ def register(service_id: str, url: str, output: str, **given: object) -> None:
       registry register db 10.0.0.5 5432 --check tcp --ttl 0
     """
     fields = options.instance_fields(given)
-    # With an id of our own, the same request may be sent to the next replica.
+    # Choose the id here, so that a retry at another replica creates no duplicate.
     fields["service_id"] = service_id or str(uuid4())
     body = {name: v for name, v in fields.items() if v not in (None, "", (), {})}
     answer = ask(parse_urls(url), "POST", "/register", body, has="service_id")
@@ -93,13 +93,14 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     left = left_of(urls, (target for target, _ in done)).with_callers(urls)
     _show_done(done, "deregistered", left, as_list=every, output=output)
     advice = _register_again(left.lost[0]) if left.lost else ""
-    # The registry warns only of a copy, which must not be registered by hand.
+    # The registry warns only if the registration was a sync's copy. The user must not
+    # register a copy again by hand.
     is_copy = any(answer.texts("warnings") for _, answer in done)
     left.warn("Its sync brings it back" if is_copy else advice)
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
-    """True if the registration existed, so an earlier, unanswered try has ended it."""
+    """True if the registration existed, which means that an earlier try removed it."""
     path = path_of("instances", service_id, consistent="true")
     return ask(urls, "GET", path, absent=404, has="status").status != 404
 
@@ -214,6 +215,6 @@ def _show_done(
 
 
 def say_warnings(answer: JsonAnswer) -> None:
-    """Write the warnings of an answer to stderr."""
+    """Write the warnings of a response to stderr."""
     for text in answer.texts("warnings"):
         say(f"registry: {text}", err=True)

@@ -2,7 +2,7 @@
 
 An id names one registration, and is tried first. At an address there can be instances
 of several services, and each instance can have several registrations. So an address is
-accepted only if it has one meaning, or if the user wants all of them.
+accepted only if it matches one registration, or if the user wants all of them.
 """
 
 import ipaddress
@@ -59,9 +59,9 @@ def act(
 ) -> list[tuple[Target, JsonAnswer]]:
     """Act on one registration, or with ``every`` on all at an address.
 
-    ``send`` acts on an id; its answer is 404 if there is none. ``find`` returns what is
-    at an address; ``hint`` follows the message for an unknown id. Raises CommandFailed,
-    before it acts, if the address has several meanings.
+    ``send`` acts on an id, and returns a 404 response if the id is unknown. ``find``
+    returns the registrations at an address. ``hint`` is appended to the message for an
+    unknown id. Raises CommandFailed, before it acts, if the address is ambiguous.
     """
     unknown = f"no registration has the id {wanted}"
     if every and not is_address(wanted):
@@ -69,7 +69,7 @@ def act(
     answer = None if every else send(wanted)
     if answer is not None:
         if answer.status != HTTPStatus.NOT_FOUND:
-            # The answer has the full id, if a short one was sent.
+            # The response has the full id, even if a short one was sent.
             return [(Target(answer.read(Written).service_id or wanted), answer)]
         if not is_address(wanted):
             see = (
@@ -110,7 +110,7 @@ def _several(address: str, targets: list[Target]) -> CommandFailed:
 
 
 def is_address(text: str) -> bool:
-    """Tell if a text can be HOST:PORT. Raises CommandFailed if that is ambiguous."""
+    """True if the text is HOST:PORT. Raises CommandFailed for IPv6 without []."""
     place = split_host_port(text)
     if place is None or not place[0].strip("[]"):
         return False
@@ -120,7 +120,7 @@ def is_address(text: str) -> bool:
     try:
         ipaddress.IPv6Address(host)
     except ValueError:
-        return False  # An id such as host:shop:80.
+        return False  # Not an address, but an id with colons, such as host:shop:80.
     raise CommandFailed(
         f"{text}: write an IPv6 address in brackets, such as {host_port(host, port)}"
     )
@@ -141,9 +141,10 @@ def registrations_at(urls: list[str], address: str) -> list[Target]:
 
 
 def instances_at(urls: list[str], address: str) -> list[Target]:
-    """Return one registration of each service at an address: a drain holds for all.
+    """Return one registration for each service at an address.
 
-    If no instance is left, use the instances that were there lately: drains remain.
+    One is enough, as a drain covers all registrations of an instance. If no instance is
+    left, use those that were there recently, because drains outlive their instances.
     Raises CommandFailed.
     """
     answer = _look_up(urls, address)
@@ -177,7 +178,7 @@ def drained_at(urls: list[str], address: str) -> list[Target]:
 
 
 def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Target:
-    """Return a registration, also after its end. Raises CommandFailed."""
+    """Look up a registration, even one that has ended. Raises CommandFailed."""
     path = path_of("instances", service_id, consistent="true")
     answer = ask(urls, "GET", path, has="service_name", timeout_s=timeout_s)
     # An ended registration also has the fields that a target needs.
@@ -185,7 +186,7 @@ def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Targ
 
 
 def _look_up(urls: list[str], address: str) -> Why:
-    """Return what `why` says of an address, but with all instances there."""
+    """Return the `why` result for an address, with its full list of instances."""
     path = path_of("why", q=address, consistent="true")
     answer = ask(urls, "GET", path, absent=HTTPStatus.FORBIDDEN, has="matched")
     if answer.status == HTTPStatus.FORBIDDEN:
@@ -210,7 +211,7 @@ def _look_up(urls: list[str], address: str) -> Why:
     why.instances = []
     for name in why.names:
         sent = ask_pages(urls, "services", name, "registrations", address=why.query)
-        # This list has each registration by itself.
+        # Unlike `why`, this list has a separate entry for each registration.
         why.instances += (
             replace(r, registrations=1) for r in read_as(sent, list[Found])
         )

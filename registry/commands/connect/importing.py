@@ -1,4 +1,4 @@
-"""`registry import`: moves a running platform here without restarting its services."""
+"""`registry import`: migrates from another registry without restarting services."""
 
 import asyncio
 import re
@@ -43,11 +43,11 @@ if TYPE_CHECKING:
 
 ARGUMENT = "EARLIER_URL"
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
-# A password may have a comma, too.
+# Split only at a comma before the next URL, as a password may contain commas.
 _NEXT_URL = re.compile(r"\s*,\s*(?=https?://|$)")
 _CONSULS_PAGE = re.compile(r"/ui/(#|[^/@]+/(services|nodes|overview)\b)[^@]*$")
 
-# In a larger batch, only services with a note get a line.
+# If a batch has more events than this, only services with a note get a line.
 MAX_LINES = 50
 RESULTS = {
     "copied": "copied",
@@ -132,7 +132,7 @@ def import_(
         raise failures.WrongSetting("--both-ways needs --follow")
     tls, token = authorities(ca_file), authorization_for(urls)
     own_tls = named_authorities(urls)
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
     from registry.sync.importing import connecting
 
@@ -142,14 +142,15 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # A silent source must be reported as silent, not as a wrong use of a login or
-        # of --both-ways, which the earlier registry does not take.
+        # The kind to assume if the source does not respond. Assuming EARLIER would
+        # reject a login or --both-ways, and that error would hide the real problem.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:
-        source = parse_source(earlier, EARLIER)  # Refuses a login.
+        # Parse again, to reject a URL with a login.
+        source = parse_source(earlier, EARLIER)
         if both_ways:
             raise failures.WrongSetting(
                 "--both-ways is for Eureka and Consul: name one with --from"
@@ -180,7 +181,8 @@ def import_(
             first_round.enter_context(waiting_for_cluster(urls, what))
             refused = asyncio.run(connecting.follow(options, report, warn))
     except KeyboardInterrupt:
-        if not follow:  # The copy is incomplete.
+        # Without --follow, Ctrl-C leaves the import incomplete, which is an error.
+        if not follow:
             raise
         return
     except UnusableSetting as error:
@@ -196,8 +198,9 @@ def import_(
 def parse_source(text: str, kind: str) -> Source:
     """Read the argument; ``kind`` is from --from, or empty. Raises WrongSetting.
 
-    From a list of Eureka's servers, as in `defaultZone`, the first is taken. Peers
-    differ in their times of registration, so switching would look like a restart.
+    Of a list of Eureka servers, as in `defaultZone`, only the first is used. Each
+    server has its own registration times, so a switch would look like a restart of all
+    instances.
     """
     first, *others = _NEXT_URL.split(text)
     if others and kind in ("", EUREKA):
@@ -209,7 +212,8 @@ def parse_source(text: str, kind: str) -> Source:
 
 def _parse_one(text: str, kind: str) -> Source:
     if kind in ("", CONSUL) and _CONSULS_PAGE.search(text):
-        # The page may show another datacenter than that of its server.
+        # Do not just use the URL's host: the page may show another datacenter than that
+        # server's.
         raise failures.WrongSetting(
             f"{ARGUMENT} is a page of Consul's dashboard: name an agent of that"
             " datacenter, without /ui and what follows"
@@ -240,7 +244,7 @@ def _parse_one(text: str, kind: str) -> Source:
 
 
 def authorities(file: str) -> ssl.SSLContext:
-    """Return how to verify the source. Raises WrongSetting."""
+    """Return the TLS context that verifies the source. Raises WrongSetting."""
     if not file:
         return client_tls.system_https()
     try:

@@ -55,7 +55,7 @@ FENCE_SETTING = "SERVICE_REGISTRY_LOCK_FENCE"
 # EX_TEMPFAIL of sysexits.h.
 HELD = 75
 MAX_TIME_S = 86_400
-# How many processes a message names.
+# The most processes that a message lists.
 MAX_NAMED = 5
 
 
@@ -70,9 +70,13 @@ class _Options:
 
 class _Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Without ``--``, `registry lock break nightly` would run `nightly`."""
+        """Require ``--``.
+
+        Otherwise `registry lock break nightly` would run `nightly`.
+        """
         behind = tuple(args[args.index("--") + 1 :]) if "--" in args else ()
-        # The options of such a command must not be reported as ours.
+        # If a command follows NAME without ``--``, report the missing ``--``, and not
+        # the command's options as unknown.
         has_command = len(args) > 1 and not any(a.startswith("-") for a in args[:2])
         try:
             rest = super().parse_args(ctx, args)
@@ -149,7 +153,9 @@ def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     if not re.fullmatch(NAME_PATTERN, options.name):
         raise WrongSetting(f"NAME {NAME_RULE}")
     try:
-        is_off()  # It does not turn locks off, but the library refuses a wrong value.
+        # SERVICE_REGISTRY_REGISTER does not affect locks, but the library rejects a bad
+        # value.
+        is_off()
     except ValueError as error:
         raise WrongSetting(str(error)) from None
     authorization_for(urls)
@@ -159,7 +165,7 @@ def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
 
 
 async def _supervise(command: Sequence[str], urls: list[str], options: _Options) -> int:
-    """Return the exit code, or minus a signal. Raises CommandFailed."""
+    """Return the exit code, or -N after signal N. Raises CommandFailed."""
     program = GuardedProgram(command, to_all=(*ENDING_SIGNALS, signal.SIGWINCH))
     program.catch_signals()
     async with program:
@@ -172,7 +178,7 @@ async def _supervise(command: Sequence[str], urls: list[str], options: _Options)
 async def _with_lock(
     program: GuardedProgram, urls: list[str], options: _Options
 ) -> int:
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
     from registry.client.asking.caller import NO_CALLER
 
@@ -213,16 +219,16 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
         try:
             return await contender.acquire(0)
         except LockHeld as error:
-            tell(f"{error.detail}; waiting")  # This names the holder, too.
+            tell(f"{error.detail}; waiting")  # The detail names the lock's holder.
         except NoReplica:
-            pass  # The library says so, if it lasts.
+            pass  # Keep trying. The library logs a warning if the outage lasts.
     return await contender.acquire(left_s())
 
 
 def _not_granted(error: RegistryError, options: _Options) -> int:
-    """Return the exit code for a lock that is held. Raises CommandFailed.
+    """Return the exit code if the lock is held; otherwise raise CommandFailed.
 
-    A delayed lock is an error: it has no holder, so no machine may run the job.
+    A delayed lock counts as an error: it has no holder, so the job runs on no machine.
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
@@ -247,7 +253,8 @@ async def _run(
     environ = {NAME_SETTING: held.name, FENCE_SETTING: str(held.fence)}
     if not program.start(os.environ | environ):
         return program.ended.result()
-    if os.isatty(0) and os.isatty(1):  # In a pipeline, a pager may need the terminal.
+    # Lend the terminal at once, except in a pipeline, where a pager may need it.
+    if os.isatty(0) and os.isatty(1):
         program.lend_terminal()
     await _first_of(_until_gone(program, held.name), lost.wait())
     if why := why_lost(held):
@@ -270,7 +277,8 @@ async def _until_gone(program: GuardedProgram, name: str) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(1.0):
             return await program.gone()
-    # Cron should mail this line: a server that stays would hold the lock for ever.
+    # Print this even under cron, which mails it: a daemon that the command has left
+    # running would hold the lock forever.
     if program.has_processes():
         tell(
             f"{program.command[0]} has exited; waiting for the processes it has left:"
@@ -281,7 +289,7 @@ async def _until_gone(program: GuardedProgram, name: str) -> None:
 
 
 async def _first_of(*events: Awaitable[object]) -> None:
-    """Wait for the first of them, and cancel the others."""
+    """Wait for the first event, and cancel the others."""
     tasks = [asyncio.ensure_future(event) for event in events]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -292,13 +300,14 @@ async def _first_of(*events: Awaitable[object]) -> None:
 
 
 def _has_reader() -> bool:
-    """True if stderr is a terminal. Cron would mail each line."""
+    """True if stderr is a terminal. Under cron, each line would be sent as mail."""
     return os.isatty(2)
 
 
 def _end_by_ctrl_c(program: GuardedProgram) -> None:
-    """A shell leaves its loop or script only if SIGINT has ended its command."""
+    """Die by SIGINT, as only that makes a calling shell stop its loop or script."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if program.has_kept_ctrl_c:
-        os.killpg(0, signal.SIGINT)  # The terminal has told only the command's group.
+        # The terminal sent SIGINT only to the command's group, so send it to ours.
+        os.killpg(0, signal.SIGINT)
     signal.raise_signal(signal.SIGINT)

@@ -92,7 +92,7 @@ def locks(
 
 
 def _hint_at_election(urls: list[str], name: str, found: Lock) -> None:
-    """The name of a service looks like that of a free lock."""
+    """Point to the election's lock if the user gave a service's name by mistake."""
     election = ELECTION_PREFIX + name
     if found.state == "free" and not elected_service(name):
         with suppress(CommandFailed):

@@ -41,9 +41,10 @@ if TYPE_CHECKING:
     from registry.proxy.server import ProxySettings
     from registry.proxy.tracing import Tracing
 
-# A caller's connection, the one to its instance, and an idle one.
+# File descriptors per connection: the caller's socket, the socket to its instance, and
+# an idle one in the pool.
 FILES_PER_CONNECTION = 3
-# How long the proxy of `run` has for its last calls.
+# Under `registry run`, how long calls in flight may take when the proxy stops.
 UNDER_RUN_GRACE_S = 1.0
 _CA_BUNDLE = "SSL_CERT_FILE"
 
@@ -51,7 +52,7 @@ _CA_BUNDLE = "SSL_CERT_FILE"
 def _setting[F: Callable[..., object]](
     option: str, *names: str, **details: Any
 ) -> Callable[[F], F]:
-    """Add an option that the environment can give, too, as under `registry run`."""
+    """Add an option with an environment variable, as `registry run --proxy` needs."""
     variable = f"SERVICE_REGISTRY_PROXY_{option[2:].upper().replace('-', '_')}"
     shown = details.get("default") != ""
     return click.option(option, *names, envvar=variable, show_default=shown, **details)
@@ -202,7 +203,7 @@ def proxy(
       registry proxy --tcp '5432=db;tag=leader'
     """
     import_modules()
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
     from registry.client.watching.list_files import default_folder
     from registry.node.event_loop import new_event_loop
@@ -279,7 +280,7 @@ def _access_log(path: str, caller: str) -> AccessLog:
 
 
 def _tracing(caller: str) -> Tracing | None:
-    """Only warn of a failure: the variables OTEL_* may be meant for another program."""
+    """Set up tracing, or only warn: OTEL_* may be meant for another program."""
     try:
         from registry.proxy.tracing import Tracing
 
@@ -295,7 +296,7 @@ def _tracing(caller: str) -> Tracing | None:
 
 
 def import_modules() -> None:
-    """Import what a proxy needs, without 5 MB that it never uses.
+    """Import the proxy's modules, and avoid side effects that would cost 5 MB.
 
     structlog imports rich if it can. aiohttp reads the system's certificate authorities
     for its default TLS context, but our connections have contexts of their own.
@@ -330,14 +331,15 @@ async def _serve(
 
 
 def _stop_with_run(stop: asyncio.Event) -> None:
-    """Tell `run` of the start, and set ``stop`` when it ends: see ``own_proxy``."""
+    """Signal readiness to `run`, and set ``stop`` when it exits. See ``own_proxy``."""
     loop = asyncio.get_running_loop()
 
     def on_end() -> None:
         loop.remove_reader(0)
         stop.set()
 
-    # A service manager may send these to all processes of a service.
+    # Ignore these signals: a service manager may send them to all processes of a unit,
+    # but the proxy must run until `run` ends it.
     for number in FORWARDED_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     loop.add_reader(0, on_end)

@@ -1,11 +1,12 @@
-"""`registry run`: any program as a registered service, without a change to it.
+"""`registry run`: runs any unmodified program as a registered service.
 
     start it -> its port takes connections -> registered -> it ends -> deregistered
 
 On SIGTERM, ``registry.client`` first takes the instance off the list. Then the signal
 arrives here like any other, and is passed on to the program.
 
-With ``--elect`` the program is guarded, and stands for election while it is registered.
+With ``--elect``, the program runs as a ``GuardedProgram``, and takes part in its
+service's leader election while it is registered.
 """
 
 import asyncio
@@ -75,8 +76,8 @@ if TYPE_CHECKING:
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
-# Without --drain. Docker kills after 10 s, of which the deregistration may take 3, and
-# the program needs some for its own shutdown.
+# The limits of the drain time if --drain is not given. Docker kills after 10 s, of
+# which the deregistration may take 3, and the program needs some for its own shutdown.
 MIN_DRAIN_S, MAX_DRAIN_S = 1.0, 4.0
 ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
@@ -160,7 +161,8 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # A service has no leader while its former leader drains.
+    # None lets the drain last while the port has connections. Not with --elect, because
+    # a service has no leader while its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
@@ -193,7 +195,8 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     with ExitStack() as stack:
         terms = _terms(voting, stack) if elects else None
         proxy = OwnProxy(urls, fields["zone"], environ) if has_proxy else None
-        show_warnings()  # After the fork, as the proxy has a log of its own.
+        # Call this after the proxy's fork, as the proxy sets up its own logging.
+        show_warnings()
         if ttl_s is None:
             logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
         code = asyncio.run(supervise(terms, proxy))
@@ -233,7 +236,7 @@ async def _supervise(
     file = terms.file
     folders = [str(file.path.parent)] if file.is_temporary else []
     environ[ROLE_FILE_SETTING] = str(file.path)
-    # As without --elect: only a terminal sends signals to the program's children.
+    # Signal the program's children only if a terminal would do so without --elect.
     to_all = TERMINAL_SIGNALS if any(map(os.isatty, range(3))) else ()
     program = GuardedProgram(command, to_all=to_all, folders=folders)
     async with program:
@@ -261,7 +264,7 @@ async def _serve(
     **details: Unpack[Details],
 ) -> int:
     """Start the program, and keep it registered until it ends."""
-    # Imported here, as it brings aiohttp, which other commands do not need.
+    # Imported here, as it loads aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry, RegistryError
 
     ended, received = program.ended, program.received
@@ -306,7 +309,8 @@ async def _serve(
             was_stopped = candidacy is not None and candidacy.has_stopped_it
             if _is_crash(code, received) and not was_stopped:
                 registry.registrations.crashed(_cause(code))
-            registration.drain_s = 0.0  # No process is left to answer late calls.
+            # Skip the drain, as no process is left to answer late calls.
+            registration.drain_s = 0.0
     except RegistryError as error:
         program.send(signal.SIGTERM)
         await ended
@@ -315,7 +319,7 @@ async def _serve(
 
 
 def _cache_dir() -> str:
-    """Return where the learned replicas are kept; the proxy's settings decide."""
+    """Return the folder that caches replica addresses, from the proxy's settings."""
     from registry.client.watching.list_files import default_folder
 
     if flag(os.environ.get(f"{PROXY_SETTING}_NO_CACHE", "")):
@@ -324,7 +328,7 @@ def _cache_dir() -> str:
 
 
 async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None:
-    """Wait for callers with an old list, and then for the calls in flight."""
+    """Wait for callers with a stale list, and then for the calls in flight."""
     loop = asyncio.get_running_loop()
     until_s = loop.time() + within_s
     await asyncio.wait([ended], timeout=MIN_DRAIN_S)
@@ -348,7 +352,7 @@ def _cause(code: int) -> str:
 
 
 def _is_taken(host: str, port: int) -> bool:
-    """Test a local IPv4 port, without a connection or a wait for DNS."""
+    """True if a local IPv4 port is in use. Needs no connection and no DNS lookup."""
     address = LOOPBACK if host in ("", "localhost") else host
     try:
         socket.inet_pton(socket.AF_INET, address)
@@ -395,8 +399,8 @@ async def _is_open(resolver: SystemResolver, host: str, port: int) -> bool:
 async def _possible_hosts(host: str, urls: list[str]) -> list[str]:
     """Return the addresses where the program may listen; ``host`` may be empty.
 
-    Others may know this machine, or its container, by an address that it does not have
-    itself. Then the program is looked for at all addresses of this machine.
+    ``host`` may be a public address that this machine or container does not have
+    itself. In that case, all local addresses are tried, too.
     """
     from registry.client.presence.hosts import is_here, own_addresses
 

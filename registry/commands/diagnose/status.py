@@ -1,4 +1,4 @@
-"""`registry status`: the leader, and how far each member is; once, or live."""
+"""`registry status`: shows the leader and each member's progress, once or live."""
 
 import json
 import time
@@ -98,11 +98,11 @@ def _without_leader(detail: str, code: str) -> CommandFailed:
     return CommandFailed(message, {"detail": detail, "code": code})
 
 
-# -- once
+# -- a single report
 
 
 def summary_lines(cluster: Cluster) -> list[str]:
-    """Summarize the answer to ``GET /cluster`` in a line or two."""
+    """Summarize the response to ``GET /cluster`` in a line or two."""
     lines = [
         f"cluster {plain(cluster.cluster_id)}, epoch {plain(cluster.epoch)},"
         f" term {plain(cluster.term)}, leader {plain(cluster.leader)},"
@@ -125,7 +125,7 @@ def member_row(member: Member, cluster: Cluster) -> tuple[object, ...]:
         role = cluster.role
     elif connected is True:
         role = "leader" if node_id == cluster.leader else "follower"
-    # The index of a member that is not heard is old, and so is its lag.
+    # Without recent contact to a member, its index is stale, so show no lag.
     lag = member.lag if connected is True else None
     heard = age(member.contact_age_ms)
     return node_id, role, member.http, connected, member.index, lag, heard
@@ -137,7 +137,7 @@ def _reader_row(one: ReadReplica) -> tuple[object, ...]:
     return one.node_id, one.feeder, one.http, connected, one.index, lag, one.version
 
 
-# -- live
+# -- the live view (--watch)
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ class Moment:
 
     at_s: float
     state: ClusterState
-    # The metrics of the replicas that answered, by node id.
+    # The metrics of the replicas that responded, by node id.
     metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     before: Moment | None = None
     as_json: bool = False
@@ -155,7 +155,7 @@ class Moment:
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the table, and below it what the doctor finds."""
         rows = [tuple(row.values()) for row in self.rows()]
-        # Without an answer, nothing is known: the trouble may be on our side.
+        # If no replica responds, show no findings: the problem may be on our side.
         found = findings_of(self.state) if self.state.all_statuses else []
         problems = [f for f in found if f.code not in NOTES]
         style = "green" if self.state.leader and not problems else "yellow"
@@ -175,7 +175,7 @@ class Moment:
         return [" ".join((clock, *_words(row))) for row in self.rows()]
 
     def headline(self) -> str:
-        """Name the leader, and count the replicas that answer."""
+        """Name the leader, and count the replicas that respond."""
         state = self.state
         if not state.all_statuses:
             none = f"none of {len(state.replicas)} replicas answers here"
@@ -241,7 +241,7 @@ def _words(row: dict[str, object]) -> list[str]:
 
 
 def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
-    """Look at the cluster every second. Raises Unavailable if the first look fails."""
+    """Poll the cluster every second. Raises Unavailable if the first poll fails."""
     now = _moment(urls)
     end_notices()
     # From now on ask all members, as the replica that --url names may stop.
@@ -253,7 +253,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
         current = current_urls(now.state, urls)[:1] if is_shown else []
         yield replace(now, as_json=as_json, services=headlines.ask(current))
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
-        before = replace(now, before=None)  # Else all moments would stay in memory.
+        # Break the chain, or all earlier moments would stay in memory.
+        before = replace(now, before=None)
         try:
             now = replace(_moment(urls), before=before)
         except Unavailable as error:

@@ -1,7 +1,8 @@
-"""`registry why`: asks every replica, and says once what they agree on.
+"""`registry why`: asks every replica, and merges their explanations.
 
-A terminal begins with the state, and groups equal causes. Scripts search a pipe for the
-line of an instance, so a pipe has a line for each, and the state goes to stderr.
+In a terminal, the output begins with the service's state, and groups instances with the
+same cause. Scripts search the output for an instance's line, so a pipe gets one line
+for each instance, and the state goes to stderr.
 """
 
 import re
@@ -107,7 +108,8 @@ def why(query: str, url: str, output: str) -> None:
             silent[node_id] = error.message
     if not answers:
         raise all_silent(silent)
-    # States have ages in their texts, so those of several replicas cannot be merged.
+    # Take the states from one replica. Their texts contain ages, so they cannot be
+    # merged.
     newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
     states = causes_first(_states_in(newest))
     say_causes(_with_causes([newest, *answers.values()]))
@@ -126,7 +128,7 @@ def why(query: str, url: str, output: str) -> None:
 
 
 def _states_in(answer: Why) -> list[ServiceHealth]:
-    """Return the states that are worth saying, the worst first."""
+    """Return the states that are worth showing, the worst first."""
     states, down = answer.states or [], HealthState.DOWN
     if len(states) > 1:
         states = [
@@ -138,7 +140,10 @@ def _states_in(answer: Why) -> list[ServiceHealth]:
 
 
 def _with_causes(answers: Iterable[Why]) -> list[ServiceHealth]:
-    """A replica that has started lately may not know a cause that the others know."""
+    """Collect the states with a likely cause from all replicas.
+
+    A recently started replica may not know a cause that the others know.
+    """
     found: dict[str, ServiceHealth] = {}
     for one in (state for answer in answers for state in answer.states or ()):
         if one.likely_cause:
@@ -176,7 +181,7 @@ def _calls_text(state: ServiceHealth) -> str:
 
 
 def _note_states(states: Sequence[ServiceHealth]) -> None:
-    """Say the states on stderr, since the lines of a pipe only count instances."""
+    """Print the states to stderr. In a pipe, stdout has only lines about instances."""
     for one in states[:MAX_DESCRIBED]:
         if one.health != HealthState.HEALTHY or one.slow:
             note(*state_lines(one, with_advice=True))
@@ -188,9 +193,9 @@ def _note_states(states: Sequence[ServiceHealth]) -> None:
 def merged_lines(
     answers: dict[str, Why], silent: dict[str, str], said: Sequence[ServiceHealth] = ()
 ) -> list[str]:
-    """Merge the answers: common lines once, the others with the replicas' names.
+    """Merge the responses: common lines once, the others with the replicas' names.
 
-    What the states that were ``said`` contain is left out.
+    ``said`` are the states that were already printed. Their content is left out.
     """
     sources: dict[str, list[str]] = {}
     for node_id, answer in answers.items():
@@ -223,14 +228,17 @@ def merged_lines(
 
 
 def _causes(answers: dict[str, Why]) -> list[str]:
-    """Name the refused tokens. Only the replica that got the heartbeats knows them."""
+    """List the refused tokens from all replicas.
+
+    Only the replica that got a heartbeat knows that its token was refused.
+    """
     found = _printable(f for one in answers.values() for f in one.findings)
     causes = (f"- cause: {_with_advice(f)}" for f in found if f.code == TOKEN_REFUSED)
     return list(dict.fromkeys(causes))
 
 
 def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
-    """Render the answer of one replica, without what the ``said`` states contain."""
+    """Render one replica's response, without repeating the states in ``said``."""
     instances, machines = answer.instances, answer.machines
     outages = _printable(answer.outages or ())
     # The text of an outage begins with the name of its service.
@@ -241,7 +249,7 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
         if one.text.partition(" ")[0] not in names or one.code == "asked_for"
     ]
     counts = list(_count_lines(answer, is_said=bool(said), has_outages=bool(outages)))
-    # ``merged_lines`` judges the troubles of clients for all replicas together.
+    # Skip the findings about clients: ``merged_lines`` combines those of all replicas.
     known = {*CODES, CLUSTER_REPLACED, TOKEN_REFUSED}
     if counts or machines or said:
         known.add("none_healthy")
@@ -316,7 +324,10 @@ def _healthy(
 def _for_people(
     answer: Why, findings: Sequence[Finding], said: Sequence[ServiceHealth]
 ) -> tuple[list[Finding], set[str]]:
-    """Say each fact once. Also return the places that a group stands for."""
+    """Remove repeated facts, and group similar findings, for a terminal.
+
+    Also returns the instances that no longer have a line of their own.
+    """
     is_service = answer.matched == "service"
     problems = {p.code for state in said for p in state.problems} if is_service else ()
     held = {one.advice for one in findings if one.code == "draining"}
@@ -328,7 +339,8 @@ def _for_people(
             "unrouted": "unrouted" in problems,
             "failed_over": "failed_over" in problems,
             "policy_failover": any(n in one.text for s in said for n in s.notes),
-            "warned": True,  # ``merged_lines`` says those of all replicas.
+            # ``merged_lines`` prints the warnings of all replicas together.
+            "warned": True,
             "machine": answer.matched != "host",
             "machine_draining": one.advice in held,
         }
@@ -336,7 +348,7 @@ def _for_people(
             kept.append(_reworded(one, said))
     registrations: list[Found | Transition] = [*answer.instances, *answer.gone]
     if answer.matched == "registration":
-        registrations = []  # The user wants to see each of them.
+        registrations = []  # The user asked for one registration, so do not group.
     kept, represented = grouped(kept, registrations)
     advised: set[str] = set()
     for place, one in enumerate(kept):
@@ -346,7 +358,7 @@ def _for_people(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Use the words of the states, and say causes without their codes."""
+    """Reword a finding to match the states, and drop the code from its cause."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -370,7 +382,7 @@ def _with_advice(finding: Finding) -> str:
 
 
 def machine_line(machine: MachineSummary) -> str:
-    """Say how a machine is, and how many instances it takes off the list."""
+    """Describe a machine's status, and how many instances it takes off the list."""
     status = machine.status
     state = "in maintenance" if status == "draining" else plain(status)
     text = f"machine {plain(machine.name)} is {state}"
@@ -387,7 +399,7 @@ def link_line(datacenter: str, state: str, age_s: float) -> str:
 
 
 def check_words(check: NamedCheck) -> str:
-    """Say how a named check is. A check that has no result yet has not "failed"."""
+    """Describe a named check's state. One without a result yet has not "failed"."""
     if check.state != CheckState.FAILING:
         return f"is {plain(check.state)}"
     is_new = check.output in (NOT_REPORTED, NOT_PROBED)
@@ -395,7 +407,7 @@ def check_words(check: NamedCheck) -> str:
 
 
 def probe_lines(probe: Probe | MachineCheck) -> Iterator[str]:
-    """Say how a check is probed, and how its last failed answer began; indented."""
+    """Yield indented lines with a check's settings and its last failed response."""
     every, timeout = (
         f"{seconds:g}" if seconds is not UNSET else "-"
         for seconds in (probe.interval_seconds, probe.timeout_seconds)
@@ -422,7 +434,7 @@ def _older_registrations(one: Found, where: str) -> Iterator[str]:
 
 
 def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
-    """Yield the checks of an instance, where they matter."""
+    """Yield an instance's checks if it is unwell, or was asked for by id."""
     who = f"{where} ({plain(one.service_id)})"
     checks_matter = is_asked_for or one.status in _CHECKS_MATTER
     for probe in one.probes or ():
@@ -430,7 +442,7 @@ def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
             name = f" {plain(probe.check_id)}" if probe.check_id else ""
             yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
     if is_terminal() and not is_asked_for:
-        return  # A reported check that does not pass has a finding.
+        return  # A TTL check that does not pass already has a finding.
     for check in one.checks or ():
         if checks_matter and check.kind == REPORTED_KIND:
             state = f"TTL check, sent by the service; it {check_words(check)}"

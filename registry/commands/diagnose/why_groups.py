@@ -1,6 +1,7 @@
-"""For `registry why` in a terminal: one line for all instances with the same cause.
+"""Merges the findings of `registry why` about instances with the same cause.
 
-It works on the sentences of the findings, so it also groups those of older replicas.
+This is for a terminal. It parses the findings' text, so it also works with older
+replicas.
 """
 
 import re
@@ -44,7 +45,7 @@ class _Member(NamedTuple):
 
 
 class Grouped(NamedTuple):
-    """The merged findings, and the places of instances that have no line any more."""
+    """The merged findings, and the instances that lost their own line to a group."""
 
     findings: list[Finding]
     represented: set[str]

@@ -1,7 +1,8 @@
 """`registry completion`: lets a shell complete commands, options and names.
 
-The shell's part is short: it sends the line so far to the same `registry` that is being
-typed, and takes a suggestion from each line of the answer: its kind, a tab, its text.
+The shell script is short: it passes the line so far to the same `registry` executable
+that the user is typing. Each line of the output is one suggestion: its kind, a tab, and
+its text.
 """
 
 import os
@@ -16,12 +17,12 @@ from click.shell_completion import ShellComplete, split_arg_string
 
 # Holds the line up to the cursor. If it is set, `registry` only suggests what follows.
 LINE_VARIABLE = "_REGISTRY_LINE"
-# The characters at which the shell begins a new word in the middle of one.
+# Holds the characters at which the shell splits a word, such as the colon in bash.
 BREAKS_VARIABLE = "_REGISTRY_BREAKS"
-# A last resort against hanging: `known_names` waits a second for a replica, and a
+# The overall timeout. It is generous: `known_names` waits a second for a replica, and a
 # slow or busy machine needs seconds to load a command.
 DEADLINE_S = 10.0
-# Only such words are suggested: a shell could expand or run any other character.
+# Suggest only words that match this, as a shell could expand or run other characters.
 _HARMLESS = re.compile(r"[A-Za-z0-9_.:~=/-]+")
 
 _BASH = r"""
@@ -97,10 +98,10 @@ def completion(shell: str) -> None:
 
 
 def answer(root: click.Command) -> NoReturn:
-    """Print what may follow the line in the environment, and end.
+    """Print the suggestions for the line in LINE_VARIABLE, and exit.
 
-    If that fails or takes too long, nothing is printed: a terminal is no place for
-    messages while somebody types.
+    If that fails or takes too long, nothing is printed, as an error message would
+    garble the line that the user is typing.
     """
     lines: list[str] = []
 
@@ -113,7 +114,7 @@ def answer(root: click.Command) -> NoReturn:
     worker.join(DEADLINE_S)
     sys.stdout.write("".join(lines))
     sys.stdout.flush()
-    # Exit without joining the threads that still wait for an answer.
+    # Exit without joining the threads that still wait for a response.
     os._exit(0)
 
 
@@ -135,7 +136,7 @@ def _lines(root: click.Command) -> list[str]:
 
 
 def _known_beginning(line: str, typed: str) -> str:
-    """Return what the shell takes for earlier words, such as HOST: of HOST:PORT."""
+    """Return the prefix that the shell sees as earlier words: HOST: of HOST:PORT."""
     if line.split()[-1][:1] in "\"'":
         return ""
     breaks = os.environ.get(BREAKS_VARIABLE, "")

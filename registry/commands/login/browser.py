@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import note
 
-# The port is fixed, as some issuers compare it with the registered one.
+# The port is fixed, as some issuers compare it with the registered redirect URI.
 PORT = 8765
 REDIRECT_URI = f"http://localhost:{PORT}/callback"
 WAIT_S = 600
@@ -31,7 +31,7 @@ class _Listener(ThreadingTCPServer):
     responses: Queue[dict[str, str]]
 
     def handle_error(self, *_: object) -> None:
-        """Browsers open spare connections, and drop them."""
+        """Ignore errors: browsers open spare connections, and then drop them."""
 
 
 class _Callback(BaseHTTPRequestHandler):
@@ -50,7 +50,7 @@ class _Callback(BaseHTTPRequestHandler):
         self.server.responses.put(response)
 
     def log_message(self, *_: object, **__: object) -> None:
-        """The address holds the code, so it is not logged."""
+        """Log nothing, as the URL contains the authorization code."""
 
 
 def response_to(url: str, *, may_open: bool) -> dict[str, str]:
@@ -85,7 +85,7 @@ def response_to(url: str, *, may_open: bool) -> dict[str, str]:
 
 
 def _has_browser() -> bool:
-    """Otherwise Python might start a text browser in this terminal."""
+    """True if a graphical browser can open. Python might start a text one otherwise."""
     has_screen = sys.platform == "darwin" or any(
         map(os.getenv, ("DISPLAY", "WAYLAND_DISPLAY"))
     )
@@ -106,7 +106,7 @@ def _read_pasted(responses: Queue[dict[str, str]]) -> None:
 
 
 def _response_in(address: str) -> dict[str, str]:
-    """Return the parameters of a redirect; none if this is another address."""
+    """Return the parameters of the redirect, or an empty dict for any other URL."""
     # Shells and terminals put quotes and backslashes into a pasted address.
     text = address.strip().strip("\"'<>").replace("\\", "")
     place, _, query = text.partition("#")[0].partition("?")

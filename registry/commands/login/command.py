@@ -29,7 +29,7 @@ from registry.wire.cluster import Access
 from registry.wire.login import LoginIssuer, LoginOptions
 from registry.wire.saved_logins import Login
 
-# A replica fetches an issuer's new key within this time.
+# How long to retry while a replica fetches the issuer's new signing key.
 KEYS_WAIT_S = 12
 
 
@@ -128,7 +128,10 @@ def _chosen(issuers: list[LoginIssuer], name: str | None) -> LoginIssuer:
 
 
 def _access(urls: list[str], token: str) -> Access:
-    """Let a replica verify the token. Its header counts before `Authorization`."""
+    """Have a replica verify the token, and return its permissions.
+
+    X-Registry-Token takes precedence over any `Authorization` header.
+    """
     until_s = time.monotonic() + KEYS_WAIT_S
     while True:
         try:

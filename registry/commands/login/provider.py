@@ -30,10 +30,10 @@ _SHOWN_CHARS = 300
 
 
 class Attempt:
-    """One login, from the address for the browser to the tokens."""
+    """One login attempt, from building the browser's URL to receiving the tokens."""
 
     def __init__(self, issuer: LoginIssuer, redirect_uri: str) -> None:
-        """Raises CommandFailed."""
+        """Fetch the provider's metadata, and build ``url``. Raises CommandFailed."""
         self.provider = _parse(_send(issuer.discovery_url), Provider)
         if self.provider.issuer != issuer.url:
             raise CommandFailed(f"{issuer.url} calls itself {self.provider.issuer!r}")
@@ -54,7 +54,7 @@ class Attempt:
         self.url = f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
 
     def finish(self, response: Mapping[str, str]) -> Tokens:
-        """Redeem the parameters that the browser has brought. Raises CommandFailed."""
+        """Exchange the redirect's code for tokens. Raises CommandFailed."""
         if response.get("state") != self._state:
             raise CommandFailed("the response belongs to another login (wrong state)")
         if response.get("iss", self.provider.issuer) != self.provider.issuer:
@@ -73,7 +73,7 @@ class Attempt:
 
 
 def renew(provider: Provider, client_id: str, tokens: Tokens) -> Tokens:
-    """Raises Unavailable if a later try may work, and otherwise CommandFailed."""
+    """Get new tokens. Raises Unavailable if a retry may work, else CommandFailed."""
     form = {
         "grant_type": "refresh_token",
         "client_id": client_id,
@@ -83,7 +83,7 @@ def renew(provider: Provider, client_id: str, tokens: Tokens) -> Tokens:
 
 
 def revoke(provider: Provider, client_id: str, tokens: Tokens) -> None:
-    """End the refresh token, if the provider offers that. Raises CommandFailed."""
+    """Revoke the refresh token, if the provider can. Raises CommandFailed."""
     if provider.revocation_endpoint and tokens.refresh_token:
         form = {"client_id": client_id, "token": tokens.refresh_token}
         _send(provider.revocation_endpoint, form | {"token_type_hint": "refresh_token"})
@@ -108,7 +108,10 @@ def _get_tokens(provider: Provider, form: Mapping[str, str]) -> tuple[Tokens, Id
 
 
 def _send(url: str, form: Mapping[str, str] | None = None) -> bytes:
-    """Use the environment's proxy, and follow no redirect: it could leak a secret."""
+    """GET a URL, or POST a form to it, through the environment's HTTP proxy.
+
+    Redirects are not followed, as they could leak a secret.
+    """
     tls = client_tls.verifying()
     opener = request.OpenerDirector()
     opener.add_handler(request.ProxyHandler())
@@ -143,7 +146,8 @@ def _https(url: str) -> str:
 
 def _parse[T](content: bytes, kind: type[T]) -> T:
     try:
-        # Unlike msgspec, it accepts a broken character in a person's name.
+        # Parse with json, which unlike msgspec accepts a broken character in a person's
+        # name.
         return msgspec.convert(json.loads(content), kind)
     except msgspec.ValidationError as error:
         raise CommandFailed(f"the issuer's response is incomplete: {error}") from None

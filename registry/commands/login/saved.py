@@ -1,9 +1,9 @@
 """Keeps a person's logins in a file, renews them, and decides which replicas get one.
 
-A command uses a login only if it names no other addresses than `registry login` did.
-It learns all further addresses from those replicas. TLS ties a host name to one
-cluster, but a forwarded port can lead to another cluster tomorrow. So a replica at a
-loopback address must first name its cluster.
+A command uses a login only if all its --url addresses were given to `registry login`.
+Any further addresses come from those replicas. TLS ties a host name to one cluster, but
+a forwarded port can lead to another cluster tomorrow. So a replica at a loopback
+address gets the login only after it has reported the right cluster.
 """
 
 import fcntl
@@ -26,7 +26,7 @@ from registry.config.rules import state_directory
 from registry.support.names.addresses import is_loopback
 from registry.wire.saved_logins import VERSION, Login, LoginFile
 
-# The oldest login is dropped first.
+# Beyond this number of saved logins, the oldest is dropped.
 MAX_LOGINS = 100
 # The pause after a renewal that could not reach the issuer.
 RETRY_S = 30.0
@@ -34,7 +34,7 @@ LOCK_WAIT_S = 4 * provider.TIMEOUT_S
 
 
 class LoginExpired(ConnectionError):
-    """No request can be sent. A live view treats it like a lost connection."""
+    """The login has expired. Live views treat this like a lost connection."""
 
     def __init__(self, failure: CommandFailed) -> None:
         super().__init__(failure.message)
@@ -42,7 +42,10 @@ class LoginExpired(ConnectionError):
 
 
 def file() -> Path:
-    """Raises WrongSetting. The state directory itself may hold a replica's data."""
+    """Return the path of the logins file. Raises WrongSetting.
+
+    It is in a subfolder, as the state directory itself may hold a replica's data.
+    """
     try:
         return state_directory(os.environ) / "login" / "logins.json"
     except ValueError:
@@ -50,10 +53,10 @@ def file() -> Path:
 
 
 def read() -> list[Login]:
-    """Return the saved logins. A damaged file has none, and a login replaces it."""
+    """Return the saved logins. A damaged file counts as empty, and is overwritten."""
     try:
         with file().open("rb") as source:
-            # Under sudo, the home may be that of another user.
+            # Ignore another user's file: under sudo, HOME may still be theirs.
             if os.fstat(source.fileno()).st_uid == os.geteuid():
                 stored = msgspec.json.decode(source.read(), type=LoginFile)
                 return stored.logins if stored.version == VERSION else []
@@ -75,7 +78,8 @@ def changing() -> Iterator[list[Login]]:
         with path.with_suffix(".lock").open("ab") as lock:
             _acquire(lock.fileno())
             logins = read()
-            # It is made first, so that a read-only folder uses up no refresh token.
+            # Create the new file before yielding. In a read-only folder this fails
+            # before a refresh token is used up.
             path.with_suffix(".new").unlink(missing_ok=True)
             with open(path.with_suffix(".new"), "xb", opener=_privately) as new:
                 yield logins
@@ -106,14 +110,20 @@ class LoginInUse:
         self._login, self._cluster_at = login, cluster_at
         self._lock = Lock()
         self._retry_s = -inf
-        # Gets the reason, which a live view would not show by itself.
+        # Called with the reason when the login expires, as a live view would not show
+        # it.
         self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
-        # A named address leads to another cluster, and so do those that it advertises.
+        # True once an address of the login has led to another cluster. Then no replica
+        # gets the login, as the addresses learned from there belong to that cluster,
+        # too.
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:
-        """Return the header for a replica, or none. Raises OSError or LoginExpired."""
+        """Return the Authorization header for a replica, or {} for another cluster.
+
+        Raises OSError or LoginExpired.
+        """
         is_ambiguous = is_loopback(urlsplit(url).hostname or "")
         if is_ambiguous and self._cluster_at(url) != self._login.cluster:
             self._is_elsewhere |= url in self._login.urls
@@ -142,7 +152,10 @@ class LoginInUse:
             self._trouble, self._retry_s = error.message, time.monotonic() + RETRY_S
 
     def _renewed_in(self, logins: list[Login]) -> Login:
-        """Another command may have renewed, replaced or ended the login meanwhile."""
+        """Renew our login in the saved list, and return the result.
+
+        Another command may have renewed, replaced or ended the login meanwhile.
+        """
         own = self._login
         ended = replace(own, tokens=replace(own.tokens, refresh_token=""))
         for place, login in enumerate(logins):

@@ -1,4 +1,4 @@
-"""`registry callers` and `dismiss`: who depends on a service, and ending a problem."""
+"""`registry callers` shows who calls a service; `registry dismiss` clears a problem."""
 
 from collections.abc import Iterator
 
@@ -65,7 +65,8 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # The table names the callers. A pipe keeps its first line, which may say "up".
+    # Leave the callers out here, as the table lists them. A pipe also keeps the first
+    # line that scripts know, which may say "up" for a degraded service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
@@ -131,7 +132,7 @@ def _given_up(traffic: Traffic) -> str:
 
 
 def _number(value: float | None) -> str:
-    """Round a number, but never to 0: a few errors are not none."""
+    """Round a number, but never to 0, so that a few errors do not look like none."""
     if value is None:
         return ""
     return f"{value:.0f}" if value >= 10 else f"{value:.2g}"
@@ -156,7 +157,7 @@ def _traffic_text(traffic: Traffic) -> str:
 
 
 def _notes(found: ServiceCallers) -> Iterator[str]:
-    """Say what the tables leave out, and what cannot be known."""
+    """Yield notes on callers that the tables leave out, or that may be unknown."""
     for one in found.callers:
         if there := one.services_at_address:
             yield f"Services at {one.name}: {some_of(there, len(there))}."
@@ -252,7 +253,7 @@ def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
         if not error.has_code(NotDown.code):
             return error
         found = callers_of(urls, name)
-        # An earlier, unanswered try may have dismissed it.
+        # An earlier try, whose response was lost, may have dismissed the service.
         if found.state != "dismissed":
             return CommandFailed(error.message + _meant(found), error.problem)
     return None

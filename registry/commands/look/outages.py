@@ -1,7 +1,7 @@
-"""Asks for the services that are down and their callers, and words the answers.
+"""Fetches and formats the services that are down, and their callers.
 
-Most commands only add this to what they show. They must keep working if the replicas
-are too old to know it, or if the token may not ask.
+For most commands this is only extra information. They must keep working if the replicas
+are too old to provide it, or if the token lacks the permission.
 """
 
 from collections.abc import Sequence
@@ -23,12 +23,13 @@ from registry.wire.outages import (
 )
 from registry.wire.states import MAX_NAMED_CALLERS, Caller, Together
 
-# These reads only add to what a command says, so they must not hold it up for long.
+# These reads give only extra information, so they must not hold up a command for long.
 READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 UNKNOWN = "it is unknown whether a service is down"
 NO_OUTAGES = OutageList([], 0, [], 0, None)
-# Reads as ``ServiceCallers`` in which every field is empty, also the state.
+# A fallback response. It parses as ``ServiceCallers`` with all fields empty, even the
+# state.
 NO_CALLERS = JsonAnswer(HTTPStatus.OK, {"notes": []})
 _REMARKS = {
     "crashing": "; it keeps crashing",
@@ -36,7 +37,7 @@ _REMARKS = {
 }
 
 
-# -- asking
+# -- requests
 
 
 def ask_outages(
@@ -50,7 +51,7 @@ def ask_outages(
 def ask_callers(
     urls: list[str], name: str, timeout_s: float = READ_TIMEOUT_S
 ) -> JsonAnswer:
-    """Ask for the ``ServiceCallers``; NO_CALLERS if there is no readable answer."""
+    """Fetch the ``ServiceCallers``. Returns NO_CALLERS after any failure."""
     path = path_of("services", name, "callers")
     try:
         answer = ask(urls, "GET", path, has="callers", timeout_s=timeout_s)
@@ -63,15 +64,15 @@ def ask_callers(
 def callers_of(
     urls: list[str], name: str, timeout_s: float = READ_TIMEOUT_S
 ) -> ServiceCallers:
-    """Ask for a service's outage and callers. Without an answer, all is empty."""
+    """Fetch a service's outage and callers. After a failure, all fields are empty."""
     return ask_callers(urls, name, timeout_s).read(ServiceCallers)
 
 
-# -- words
+# -- formatting
 
 
 def down_lines(down: DownService, *, is_dismissed: bool = False) -> list[str]:
-    """Say since when, why, and which callers it hits; the callers come last."""
+    """Describe an outage: its start, its cause, and in the last line its callers."""
     since = f"since {down.since} ({plain(ago(down.since))})"
     cause = without_codes(down.cause) or "nothing is listed"
     where = f"{down.address}: " if down.address else ""
@@ -92,7 +93,7 @@ def outage_lines(found: ServiceCallers) -> list[str]:
 
 
 def unknown_lines(asked: UnknownName) -> list[str]:
-    """Say which name is nearest, and which callers ask."""
+    """Describe an unknown name: the most similar known one, and who looks it up."""
     nearest = f"; the nearest name is {asked.nearest}" if asked.nearest else ""
     names = caller_names(asked.callers, asked.caller_count)
     return [
@@ -113,12 +114,12 @@ def unknown_text(error: CommandFailed) -> str:
 
 
 def services_are(count: int, state: str) -> str:
-    """Such as "2 services are down"."""
+    """Format a text like "2 services are down"."""
     return f"{count} {'service is' if count == 1 else 'services are'} {state}"
 
 
 def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str:
-    """Name the first few of ``count``; ``names`` need not have them all."""
+    """List the first few names, then "and N more" to reach a total of ``count``."""
     named = names[:max_named]
     more = count - len(named)
     return ", ".join(map(plain, named)) + (f" and {more} more" if more > 0 else "")

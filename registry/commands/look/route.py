@@ -1,4 +1,4 @@
-"""`registry route`: the instance that a call would go to, and why no other."""
+"""`registry route`: shows which instance a call would go to, and why."""
 
 from collections.abc import Iterable, Sequence
 
@@ -30,7 +30,8 @@ PICK_COLUMNS = (
 )  # fmt: skip
 CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 OPTIONAL_COLUMNS = ("zone", *PLAIN_NAMES, "weight", "policy", "breaker", "service_id")
-# The other reasons are statuses, which explain themselves.
+# Texts for the reasons why an instance is left out. Any other reason is a status, and
+# is shown as it is.
 REASONS = {
     "subset": "not in the route's subset",
     "filter": "lacks a tag",
@@ -79,7 +80,7 @@ def route(
       registry route shop
       registry route shop --zone eu-1 --explain
     """
-    # Always ask for the explanation: such a request uses up no trial call of a breaker.
+    # Always send explain=1, so that the pick does not use up a breaker's trial call.
     wanted = {"key": key, "zone": zone, "policy": policy, "explain": "1"}
     query = {option: value for option, value in wanted.items() if value}
     query |= parse_attributes(attributes)
@@ -114,7 +115,7 @@ def _row(one: Candidate) -> Sequence[object]:
 def _print(
     columns: Sequence[str], rows: Iterable[Sequence[object]], *, wide: bool
 ) -> None:
-    """A terminal leads with the address. A pipe keeps the order that scripts know."""
+    """Print rows: address first in a terminal, in the released order for a pipe."""
     if not is_terminal():
         print_table(columns, rows)
         return

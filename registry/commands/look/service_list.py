@@ -1,7 +1,8 @@
 """`registry services` without a name: all services, those with problems first.
 
-A terminal gets their states. A pipe keeps the columns that were released, and the
-problems go to stderr; so does a terminal if the replicas know no states.
+A terminal shows the services' states. A pipe keeps the released columns, and the
+problems go to stderr. A terminal gets that older format, too, if the replicas are too
+old to report states.
 """
 
 from collections.abc import Callable, Sequence
@@ -50,9 +51,10 @@ from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHea
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 # How many problems, and how many unknown names, are described above the table.
 MAX_DESCRIBED = 10
-# Below a table of so many rows its top may be off the screen, so a line sums it up.
+# A table with this many rows may scroll off the screen, so a summary line follows it.
 LONG_TABLE = 20
-# More healthy services would push the problems out of sight, so they are only counted.
+# Above this number, healthy services are only counted, or they would push the problems
+# off the screen.
 MAX_HEALTHY_ROWS = 100
 
 
@@ -63,7 +65,7 @@ class _Problems:
     outages: OutageList
     # None if the replica has not sent the states.
     states: HealthList | None = None
-    # Why the replica has not sent the outages; empty if it has.
+    # Why the outages could not be fetched; empty if they were.
     unknown: str = ""
     # The bodies from which ``outages`` and ``states`` were read.
     sent: dict[str, object] = field(default_factory=dict)
@@ -78,7 +80,8 @@ def list_services(
     try:
         listed, sent = _ask_services(urls, lists, is_wanted)
     except CommandFailed as error:
-        # In a pipe, or from older replicas, a team still learns of its problems.
+        # The token may not list all services. Still show the problems of those that it
+        # may see.
         if error.has_code(NotPermitted.code) and output != "json":
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
@@ -135,7 +138,7 @@ def list_remote(
 
 
 def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) -> str:
-    """Say what a token for only some services has learnt."""
+    """Summarize what was shown to a token that may discover only some services."""
     services = f"the {'matching ' * is_filtered}services that your token may discover"
     if states.left_out:
         return f"the lines above are the first problems of {services}"
@@ -147,7 +150,7 @@ def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) ->
 def _ask_services(
     urls: list[str], lists: Lists, is_wanted: Callable[[str], bool], **query: str
 ) -> tuple[list[ServiceCounts], dict[str, object]]:
-    """Return the wanted services, and by name the JSON that the replica has sent."""
+    """Return the services that match the filter, and their raw JSON by name."""
     sent = lists.ask(urls, "services", **query)
     found = read_as(sent, list[ServiceCounts])
     wanted = [one for one in found if is_wanted(one.service_name)]
@@ -206,7 +209,8 @@ def _show_states(
         for one in states.described
         if one.service_name in counted or listed is None or one.health != "healthy"
     ]
-    # The answer does not tell healthy services from those that it has left out.
+    # If the response was truncated, a service that is missing from it may not be
+    # healthy.
     rest = None if states.left_out else HealthState.HEALTHY
     rows += (_row(name, rest, one, None) for name, one in counted.items())
     table = [row for row in rows if row["service"] not in described]

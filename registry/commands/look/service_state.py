@@ -1,8 +1,8 @@
-"""Whether a service has an instance that can be called, for the command line.
+"""Finds out whether a service has an instance that can be called.
 
-The doctor asks this, and so do the commands that take instances off the list. Those ask
-after they have taken effect. If that question gets no answer, the command has still
-succeeded, so the user is only told that the state is unknown.
+The doctor uses this, and so do the commands that take instances off the list. These
+commands check after their change has taken effect. If the check fails, the command has
+still succeeded, so it only tells the user that the state is unknown.
 """
 
 from collections.abc import Iterable, Mapping
@@ -33,13 +33,15 @@ class ServiceState:
     name: str
     instances: int = 0
     healthy: int = 0
-    # How many healthy instances are cut off by their breakers.
+    # How many healthy instances are ejected by their breakers.
     cut_off: int = 0
-    # How many of those an operator has cut off. The others are listed in a panic.
+    # How many of the ejected ones an operator has forced open. Only the others can
+    # still get calls, in panic mode.
     forced_open: int = 0
     # The instance whose status changed last, if none is healthy.
     latest: Found | None = None
-    # The datacenter whose instances it lists; ``healthy`` counts them.
+    # The datacenter to which the service has failed over. ``healthy`` counts the
+    # instances there.
     failed_over_to: str = ""
 
     @property
@@ -49,12 +51,12 @@ class ServiceState:
 
 
 def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceState:
-    """Ask for a service. Raises CommandFailed if the answer cannot be had."""
+    """Fetch the state of a service. Raises CommandFailed."""
     path = path_of("why", q=name, consistent="true" if consistent else None)
     answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S).read(Why)
     if answer.matched != "service":
         return ServiceState(name)
-    # The answer lists at most 50 instances, but those with problems come first.
+    # The response lists at most 50 instances, but those with problems come first.
     listed, healthy = answer.instances, answer.counts.healthy
     breakers = [i.breaker for i in listed if i.status == "healthy"]
     latest = max(listed, key=lambda i: i.since or "", default=None)
@@ -75,21 +77,22 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """What is left of the services that a command has changed."""
+    """The state of the affected services after a drain or a deregistration."""
 
     # One registration of each service that cannot be called now.
     lost: tuple[Target, ...] = ()
-    # How many such services there are, if they are not all in ``lost``.
+    # The total number of such services, if ``lost`` lists only some.
     count: int = 0
-    # What is not known, and why.
+    # A message if the state could not be fetched, with the reason.
     unknown: str = ""
     # The services that can still be called.
     kept: tuple[str, ...] = ()
-    # The callers of each service that has known ones.
+    # The known callers, by service.
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
     # The datacenter of each service in ``kept`` that is failed over.
     failed_over: Mapping[str, str] = field(default_factory=dict)
-    # For services in ``lost``: the failover to which their policy sends the calls.
+    # For services in ``lost``: the failover service that their policy now sends calls
+    # to.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> Left:
@@ -143,7 +146,7 @@ class Left:
 
 
 def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
-    """Look at the services of these registrations, which may have ended."""
+    """Check the services of these registrations, which may have ended."""
     lost: list[Target] = []
     seen, failed_over = set(), {}
     for target in targets:
@@ -168,7 +171,7 @@ def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
 
 
 def left_on_host(host: str, answer: HostWritten) -> Left:
-    """Read what the answer for a host says of its services."""
+    """Read the services' state from the response to draining or undraining a host."""
     names, count = answer.none_healthy, answer.none_healthy_count
     if names is UNSET or count is UNSET:
         text = f"it is unknown if the services on {host} have healthy instances now"

@@ -157,7 +157,7 @@ def services(
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
     if any(one.separate for one in instances):
         _explain_shared(urls, name)
-    if is_told:  # Its first line has counted the instances.
+    if is_told:  # The state's headline has already given the number of instances.
         if state and (state.problems or state.others):
             more = "--all shows all instances, and " * bool(state.others and not every)
             note(f"{more}`registry why {name}` says what to do")
@@ -168,7 +168,7 @@ def services(
 def _matches(pattern: str, *texts: object) -> bool:
     wanted = pattern.casefold()
     folded = (str(text).casefold() for text in texts if text)
-    # A bracket belongs to an IPv6 address.
+    # Treat "[" literally, as it starts an IPv6 address, not a character class.
     glob = wanted.replace("[", "[[]")
     return not wanted or any(wanted in one or fnmatchcase(one, glob) for one in folded)
 
@@ -181,7 +181,7 @@ def _gets_calls(one: Instance) -> bool:
 
 
 def _texts(one: Instance) -> list[object]:
-    """Return what --filter looks at."""
+    """Return the texts that --filter is matched against."""
     metadata = (f"{key}={value}" for key, value in (one.metadata or {}).items())
     labels = (getattr(one, name) for name in LABEL_NAMES)
     return [address_of(one), one.service_id, *labels, *(one.tags or ()), *metadata]
@@ -221,7 +221,7 @@ def _explain_missing(
 ) -> None:
     """Say if the service has no instances, or some that get no calls.
 
-    Such instances are unhealthy, drained, or cut off by their breakers.
+    Such instances are unhealthy, drained, or ejected by their breakers.
     """
     path = path_of("services", name, status="all")
     found = [] if every else ask(urls, "GET", path).read(Service).instances
@@ -252,7 +252,7 @@ def is_known(urls: list[str], service: str) -> bool:
 
 
 def similar_names(urls: list[str], name: str) -> str:
-    """Return known names like this one; empty if there are none that we may know of."""
+    """Return similar service names that the token may see, joined by commas."""
     try:
         answer = ask(urls, "GET", path_of("why", q=name, stale=1)).read(Why)
     except CommandFailed:
@@ -293,7 +293,7 @@ def _piped_change(one: Transition) -> tuple[object, ...]:
 
 
 def _change_row(change: Transition, *, wide: bool) -> dict[str, object]:
-    # A change of the policy has no address, and its cause says all.
+    # A policy change has no address and no status. Its cause describes it.
     has_address = bool(change.host)
     return {
         "address": address_of(change) if has_address else "(service)",

@@ -1,7 +1,7 @@
-"""Asks for the states of services, and lays them out. Only the replicas judge.
+"""Fetches and formats the states of services, which the replicas compute.
 
-Older replicas know no states, and a token may not be allowed to ask. Commands then show
-what `outages` knows.
+Older replicas have no states, and a token may lack the permission to read them.
+Commands then fall back on the `outages` module.
 """
 
 import shlex
@@ -40,14 +40,15 @@ from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
 from registry.wire.traffic import Traffic
 
-# If so many services get equal problems within this time, only the first is described.
+# If MIN_ALIKE services get the same problems within ALIKE_WITHIN_S, only the first of
+# them is described.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
-# So many likely causes are said, those with the most victims first.
+# The most likely causes to show. Those that affect the most services come first.
 MAX_CAUSES = 5
 COLOURS = {"down": "red", "degraded": "yellow", "healthy": "green"}
 
 
-# -- asking
+# -- requests
 
 
 def ask_states(urls: list[str], limit: int, timeout_s: float) -> JsonAnswer:
@@ -63,7 +64,7 @@ def state_of(
     *,
     consistent: bool = False,
 ) -> ServiceHealth | None:
-    """Ask for the state of a service; None if there is no answer."""
+    """Fetch the state of a service; None if the request fails."""
     path = path_of("services", name, "state", consistent="true" if consistent else None)
     with suppress(CommandFailed):
         answer = ask_upgraded(urls, "GET", path, has="health", timeout_s=timeout_s)
@@ -82,9 +83,9 @@ NO_HEADLINE = Headline()
 
 
 class Headlines:
-    """Asks again and again which services have problems.
+    """Polls for a one-line summary of the services with problems.
 
-    It does not repeat a refused question, which would fill the replica's log.
+    A refused request is not repeated, as that would fill the replica's log.
     """
 
     def __init__(self, timeout_s: float) -> None:
@@ -106,7 +107,8 @@ class Headlines:
         found = ask_states(urls, 2 * MAX_NAMED, self._timeout_s).read(HealthList)
         down = count_line(found, HealthState.DOWN)
         degraded = count_line(found, HealthState.DEGRADED)
-        # The whole text would push the rest of the line off the screen.
+        # Use a short text, as ``group.text`` would push the rest of the line off the
+        # screen.
         group = found.together
         together = (
             f"{group.count} services went down within one minute" if group else ""
@@ -121,18 +123,18 @@ class Headlines:
         return Headline(f"{down}: {names}" if found.down else "")
 
 
-# -- words
+# -- formatting
 
 
 def colour_of(state: ServiceHealth, traffic: Traffic | None = None) -> str:
-    """Return the colour of a service's headline. It is not green above many errors."""
+    """Return a service's headline colour. With many errors it is never green."""
     colour = COLOURS.get(HealthState.DEGRADED if state.slow else state.health, "")
     has_many_errors = traffic and traffic.error_ratio >= MANY_ERRORS
     return "" if colour == "green" and has_many_errors else colour
 
 
 def headline_of(state: ServiceHealth) -> str:
-    """Such as "shop is degraded since …: 1 listed of 3 expected"."""
+    """Format a text like "shop is degraded since …: 1 listed of 3 expected"."""
     since = f" since {state.since} ({plain(ago(state.since))})" if state.since else ""
     but = ", but slow" if state.slow and not state.problems else ""
     return f"{state.service_name} is {state.health}{since}{but}: {state.summary}"
@@ -160,12 +162,15 @@ def state_lines(
     with_advice: bool = False,
     told: Container[tuple[str, str]] = (),
 ) -> list[str]:
-    """Describe a service, without the addresses and causes ``told`` elsewhere."""
+    """Describe a service, without the (address, cause) pairs that ``told`` lists.
+
+    Those are shown elsewhere in the output.
+    """
     lines = []
     for one in state.problems:
         is_told = (one.address, one.cause) in told
         if is_told and one.code == "unhealthy":
-            continue  # The headline has the number.
+            continue  # The headline already counts the unhealthy instances.
         detail = f" ({one.detail})" if one.detail and is_terminal() else ""
         lines.append(f"problem: {one.text}{detail}")
         if one.cause and not is_told:
@@ -207,7 +212,7 @@ def count_line(states: HealthList, health: HealthState) -> str:
 def _label(state: ServiceHealth) -> str:
     there = state.failed_over_to
     if not there:
-        # All its instances may look healthy, so the name alone would puzzle.
+        # Add the cause, as all instances of such a service may look healthy.
         calls_fail = bool(state.problems) and state.problems[0].code == "calls_fail"
         cause = " (calls fail or hang)" if calls_fail and is_terminal() else ""
         return state.service_name + cause
@@ -219,7 +224,7 @@ def _label(state: ServiceHealth) -> str:
 
 
 def say_causes(states: Sequence[ServiceHealth]) -> None:
-    """Begin with the likely causes of these states; in a pipe, on stderr."""
+    """Print the likely causes of these states. In a pipe, they go to stderr."""
     victims: dict[str, list[tuple[ServiceHealth, LikelyCause]]] = {}
     for one in states:
         if cause := one.likely_cause:
@@ -265,10 +270,11 @@ class Description(NamedTuple):
 
 
 def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Description]:
-    """Choose the first services to describe, so that one cause cannot hide others.
+    """Choose the services to describe, so that one cause cannot hide the others.
 
-    A service stands only for others with its owner and runbook. Each cause gets a place
-    before any gets a second one for another owner.
+    Services with the same cause are merged only if they have the same owner and
+    runbook. Every cause gets one description before any cause gets a second, for
+    another owner.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())
@@ -302,7 +308,7 @@ def _incidents(states: Sequence[ServiceHealth]) -> dict[str, object]:
 
 
 def _began_s(state: ServiceHealth) -> float:
-    """Return 0 if the time is not known."""
+    """Return the Unix time at which the state began, or 0 if it is not known."""
     at = state.since or (state.last_change.at if state.last_change else "")
     with suppress(ValueError):
         return datetime.fromisoformat(at).timestamp()
@@ -319,7 +325,7 @@ def say_state(
 
 
 def status_word(status: str, cause: object, breaker: object = None) -> str:
-    """Return the status of an instance in the words of a state's summary."""
+    """Return the display word for an instance's status, such as "drained"."""
     kind = kind_of(str(cause or ""))
     if status == Status.DRAINING or kind is CauseKind.ENDING_AT_SOURCE:
         return "drained"

@@ -1,4 +1,4 @@
-"""`registry watch`: a service as it changes, for people, for programs, for hooks."""
+"""`registry watch`: follows a service's instances on screen, as JSON or by a hook."""
 
 import subprocess
 import sys
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from registry.client import BlockingView, Change, Instance
 
 COLUMNS = ("service_id", "address", "zone", "weight", *PLAIN_NAMES, "tags", "since")
-# A screen leads with the address, and shows as many of these as fit.
+# The columns after the address. The screen shows as many of them as fit.
 OPTIONAL_COLUMNS = (*COLUMNS[2:], "service_id")
 # From this age on, the screen says how old the list is.
 OLD_S = 1.0
@@ -76,15 +76,17 @@ def watch(name: str, command: str, url: str, output: str) -> None:
       registry watch shop --exec ./reload-proxy.sh
     """
     urls = parse_urls(url)
-    allow_login(not command)  # With --exec, it is a program that runs unattended.
+    # With --exec the command may run unattended, so it must not use a saved login.
+    allow_login(not command)
     authorization_for(urls)
     show_warnings()
-    # Imported here, as it brings aiohttp, which other commands do not need.
+    # Imported here, as it loads aiohttp, which other commands do not need.
     from registry.client import Registry, RegistryError, Unavailable
 
     own = own_replica.settings()
     tls = own_replica.tls_context(own, urls)
-    if not own.tls.cert_file:  # The library reads the setting, and can give advice.
+    # Let the library read the CA setting itself, as its errors then include advice.
+    if not own.tls.cert_file:
         tls = None
     try:
         with ExitStack() as stack:
@@ -111,7 +113,7 @@ def watch(name: str, command: str, url: str, output: str) -> None:
     except Unavailable as error:
         raise failures.Unavailable(str(error)) from None
     except RegistryError as error:
-        # Without a code, it was no registry that answered.
+        # An error without a code did not come from a registry.
         is_refusal = bool(getattr(error, "code", ""))
         kind = failures.CommandFailed if is_refusal else failures.Unavailable
         raise kind(str(error)) from None
@@ -159,10 +161,10 @@ class ServiceView:
 
 
 def _frames(view: BlockingView, urls: list[str], name: str) -> Iterator[Frame]:
-    """Return the list again and again: its age grows even if it does not change."""
+    """Yield frames forever, even without changes, as the list's age keeps growing."""
     state: ServiceHealth | None = None
     lines: list[str] = []
-    # Older replicas know only outages.
+    # Older replicas report only outages, and no states.
     has_states, ask_at_s = state_of(urls, name) is not None, 0.0
     while True:
         instances = view.instances

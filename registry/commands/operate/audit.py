@@ -66,7 +66,7 @@ def audit(url: str, output: str, **wanted: object) -> None:
 
 
 def _short_row(one: AuditRecord) -> tuple[str, ...]:
-    """Put the details into the request's path, or else behind it."""
+    """Make a row whose details fill the path's placeholders, or follow the path."""
     details = {name.removeprefix("of_"): text for name, text in one.details.items()}
     path = "/".join(
         details.pop(part[1:-1], part) if part.startswith("{") else part

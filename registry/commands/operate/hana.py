@@ -1,4 +1,4 @@
-"""`registry hana`: make the log table, test the connection, see which lines wait.
+"""`registry hana`: creates the log table, tests the connection, and shows the backlog.
 
 `init` and `check` read the same configuration as a replica; `status` asks the replicas.
 """
@@ -186,7 +186,10 @@ def _sink(settings: HanaConfig) -> Sink:
 
 @contextmanager
 def _logging_in(config: Config, sink: Sink) -> Iterator[None]:
-    """Explain failures. A success lets this machine's replica log in again, too."""
+    """Turn login and sink errors into the command's errors.
+
+    After a success, the local replica may try to log in again, too.
+    """
     from registry.node.log_shipping import refused_login, target_of
 
     refused, target = refused_login(config), target_of(config.hana)

@@ -57,7 +57,8 @@ def keygen(file: Path | None, raft_key_file: Path | None) -> None:
         click.echo(line, nl=False)
         return
     try:
-        # Never replace a key: the members would no longer understand each other.
+        # Never overwrite a key: members with different keys cannot connect to each
+        # other.
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             with os.fdopen(descriptor, "w") as out:
@@ -65,7 +66,8 @@ def keygen(file: Path | None, raft_key_file: Path | None) -> None:
                 out.flush()
                 os.fsync(out.fileno())
         except OSError:
-            file.unlink()  # Half a key would block the next try.
+            # Remove the partial file, or the next try would refuse to overwrite it.
+            file.unlink()
             raise
     except FileExistsError:
         raise CommandFailed(f"{file} exists already; it was left as it is") from None

@@ -30,8 +30,8 @@ from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdd
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
 LOOK_EVERY_S = 0.5
-# Waiting ends early if the replica has had another cluster's data for this long. Until
-# then, the operator may just have restarted it with an empty directory.
+# Stop waiting once the joining replica has had another cluster's data for this long.
+# The delay allows for an operator who has just restarted it with an empty directory.
 IN_VAIN_S = 3.0
 
 
@@ -70,13 +70,15 @@ def list_members(url: str, output: str) -> None:
         raise Unavailable(text, code="not_caught_up")
     for one in known:
         connected = connection_to(one)
-        lag = one.lag if connected is True else None  # Otherwise it is out of date.
+        # The lag of a member without contact is stale.
+        lag = one.lag if connected is True else None
         rows.append((one.node_id, one.votes, connected, lag, one.raft, one.http))
     print_table(COLUMNS, rows)
     if LEADER_SILENT in cluster.degraded:
         heard = "this replica hears no leader, so the list may be old"
         say(f"registry: {heard}", err=True)
-    # No replica starts with an even number of peers.
+    # Print the peer list only for an odd count, as a replica refuses to start with an
+    # even one.
     if len(known) % 2 and all(one.raft for one in known):
         peers = ",".join(f"{one.node_id}={one.raft}" for one in known)
         say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
@@ -143,7 +145,7 @@ def _remind_of_peers() -> None:
 
 
 def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
-    """Raise Unavailable if we are to wait, and the member does not vote in time."""
+    """Add a member. With ``wait_s``, raise Unavailable unless it votes in time."""
     answer = ask(urls, "PUT", _path(node_id), has="members")
     if wait_s:
         with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):
@@ -166,7 +168,7 @@ def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
 def _wait_until_it_votes(
     urls: list[str], node_id: str, answer: JsonAnswer, wait_s: float
 ) -> JsonAnswer:
-    """Ask again until the member votes, time is up, or waiting is in vain."""
+    """Poll until the member votes, the deadline passes, or it cannot ever join."""
     now_s = time.monotonic()
     ends_s, in_vain_s = now_s + wait_s, now_s + IN_VAIN_S
     while node_id in answer.read(Roster).joining and now_s < min(ends_s, in_vain_s):
@@ -239,11 +241,11 @@ def set_members(
     """
     urls, wanted = parse_urls(url), _ids_in(node_ids)
     cluster = ask(urls, "GET", "/cluster", has="members").read(Cluster)
-    # This changes nothing, and returns the members as the leader has them.
+    # Adding an existing member changes nothing, and returns the leader's member list.
     answer = _add(urls, _staying(cluster, wanted, urls), 0.0)
     first = roster = answer.read(Roster)
     heard = {one.node_id for one in cluster.members if connection_to(one) is True}
-    # Joining and silent members leave first, and the leader leaves last.
+    # Remove joining and unreachable members first, and the leader last.
     leaving = sorted(
         (one for one in roster.members if one not in wanted),
         key=lambda one: (one not in first.joining, one in heard, one == cluster.leader),
@@ -274,7 +276,7 @@ def set_members(
 
 
 def _ids_in(words: Sequence[str]) -> list[str]:
-    """Raises WrongSetting."""
+    """Parse node ids, which may be given as a peer list. Raises WrongSetting."""
     given = [one.partition("=")[0] for one in items(" ".join(words))]
     try:
         ids = list(dict.fromkeys(map(parse_node_id, given)))
@@ -303,7 +305,7 @@ def _staying(cluster: Cluster, wanted: Sequence[str], urls: Sequence[str]) -> st
 def _remove(
     urls: list[str], node_id: str, roster: Roster, wanted: Sequence[str]
 ) -> JsonAnswer:
-    """Remove a member, unless it is a voter whose successor does not vote yet."""
+    """Remove a member. A voter is removed only once all wanted members vote."""
     awaited = [one for one in roster.joining if one in wanted]
     if awaited and node_id not in roster.joining:
         text = (

@@ -65,8 +65,8 @@ def serve(config_file: Path | None, exit_with_parent: int | None) -> None:
         logs.flush(FLUSH_LOGS_WITHIN_S)
     if code == node.START_OVER:
         os.execv(sys.executable, sys.orig_argv)
-    # Everything is closed. SAP's driver aborts the process if the interpreter ends
-    # while one of our threads still waits in the driver for HANA.
+    # Everything is closed, so skip the interpreter's shutdown. SAP's driver would abort
+    # the process during it, if one of our threads still waits for HANA.
     os._exit(code)
 
 

@@ -45,7 +45,8 @@ if TYPE_CHECKING:
 
 CATCHING_UP = "this replica had an empty disk and was still catching up"
 PIECE_BYTES = 256 * 1024
-# How long a replica may pause between two pieces. The replica gives up earlier itself.
+# How long we wait for the next piece of a snapshot. The replica's own timeout is
+# shorter.
 SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
 WHY_LEFT_OUT = (
@@ -61,7 +62,7 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path that refuses what an unset variable or a missing volume would leave."""
+    """A path that rejects the values typical of an unset variable or missing volume."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -143,7 +144,7 @@ def inspect(file: Path, output: str) -> None:
 
 
 def _inspect_all(directory: Path, *, output: str) -> None:
-    """Read every byte of every snapshot; `save --keep` checks only both ends."""
+    """Verify every byte of every snapshot. `save --keep` checks only their ends."""
     from registry.replication import backups, snapshot_files
 
     snapshots: list[dict[str, object]] = []
@@ -243,7 +244,7 @@ def compare(first: Path, second: Path, output: str) -> None:
 
 
 def _brief(found: object) -> object:
-    """Return a text or a number as it is; a policy is too long for a table."""
+    """Return a table cell: a text or a number as it is, and "set" for a policy."""
     return found if found is None or isinstance(found, str | int) else "set"
 
 
@@ -278,7 +279,7 @@ def _choose_newest(directory: Path, command: str) -> Newest:
 
 
 def _with_former(error: Exception, chosen: Newest | None) -> CommandFailed:
-    """Say which file comes next if the newest is damaged."""
+    """Make the error for a damaged snapshot, with a hint to the next older file."""
     from registry.replication.snapshot_files import FileNewer
 
     failed = CommandFailed(str(error))
@@ -295,7 +296,7 @@ def _about(saved: Saved) -> str:
 
 
 def _print_summary(what: str, summary: Summary, *, output: str, **more: object) -> None:
-    """Say what a snapshot holds; ``more`` is for programs only."""
+    """Print what a snapshot holds. ``more`` are extra fields for the JSON output."""
     _warn_if_incomplete(summary)
     if output == "json":
         print_json(_fields(summary) | more)
@@ -428,7 +429,8 @@ def save(
         else:
             urls = parse_urls(url)
             path, summary = _download(urls, path, settle, stale=stale)
-            if not summary.left_out:  # An incomplete file is no backup.
+            # A snapshot without its keys or tokens must not count as a backup.
+            if not summary.left_out:
                 _confirm(urls)
     file = file / path.name if is_named else file
     pruned = None
@@ -472,7 +474,7 @@ def _replace(path: Path, _: Path, summary: Summary) -> Path:
 
 
 def _look_for_former(directory: Path, *, not_first: bool) -> None:
-    """Notice a volume that is not mounted: its mount point is an empty directory."""
+    """Warn of an empty directory, or refuse it: its volume may not be mounted."""
     from registry.replication import backups
 
     if not backups.names_in(directory):
@@ -484,7 +486,7 @@ def _look_for_former(directory: Path, *, not_first: bool) -> None:
 
 @contextmanager
 def _ended_by_signals() -> Iterator[None]:
-    """Let a signal end the command as an error does, which removes unfinished files.
+    """Turn signals into an exception, so that unfinished files are removed.
 
     The first process of a container would otherwise ignore the signal, and be killed.
     """
@@ -541,9 +543,9 @@ def _pieces(response: http.client.HTTPResponse) -> Iterator[bytes]:
 
 
 def _confirm(urls: list[str]) -> None:
-    """Let a replica count the backup, which is verified now.
+    """Tell a replica that the backup was verified, so that its metrics count it.
 
-    An older replica does not know this request; it counts a snapshot when it sends it.
+    An older replica lacks this route, and counts a snapshot when it sends it.
     """
     try:
         ask(urls, "POST", "/snapshot/saved", absent=http.HTTPStatus.NOT_FOUND)
@@ -555,21 +557,21 @@ def _confirm(urls: list[str]) -> None:
 
 
 def _save_details(file: Path, pruned: Pruned | None) -> dict[str, object]:
-    """Return what `save` tells programs besides the content of the file."""
+    """Return the JSON fields of `save` that are not about the file's content."""
     details: dict[str, object] = {"file": str(file)}
     if pruned is not None:
         details["kept"] = pruned.own
         details["kept_of_other_clusters"] = pruned.others
         details["removed"] = list(pruned.removed)
         details["damaged"] = sorted(pruned.damaged)
-        # The files with what this cluster may have lost: see `_print_pruned`.
+        # Files that may hold data that this cluster has lost: see `_print_pruned`.
         details["later_writes"] = pruned.lost or None
         details["former_cluster"] = pruned.former or None
     return details
 
 
 def _print_pruned(pruned: Pruned, summary: Summary) -> None:
-    """Say what was removed and what is left, and what nobody has looked at."""
+    """Print which files were removed and kept, and which were not fully checked."""
     kept = f"kept {pruned.own} of this cluster"
     if pruned.other_clusters == 1 and not pruned.lost:
         kept += f", and {pruned.others} of another one"
@@ -603,7 +605,7 @@ def _print_pruned(pruned: Pruned, summary: Summary) -> None:
         )
 
 
-# -- beginning a new cluster from old data
+# -- starting a new cluster from old data
 
 directory_option = click.option(
     "--data-dir",

@@ -1,7 +1,7 @@
 """The live view of `registry status --watch`, `registry dev` and `registry watch`.
 
-A command yields frames. On a terminal each frame replaces the one before; anywhere else
-its lines follow those of the one before.
+A command yields frames. In a terminal, each frame replaces the previous one. In a pipe
+or a file, each frame's lines are appended.
 """
 
 import sys

@@ -1,10 +1,11 @@
-"""Writes answers to the terminal: tables for people, JSON for programs.
+"""Prints the results of commands: tables for people, JSON for programs.
 
-Names, hosts and notes come from clients. So they are never read as markup, and what
-cannot be seen is written as escapes. Every command prints through this module.
+Names, hosts and notes come from clients. So they are never interpreted as markup, and
+invisible characters are escaped. Every command prints through this module.
 
-Scripts cut stdout into rows, so it gets only a command's result. A sentence about the
-rows is a ``note``. If there are no rows, one sentence may take the header's line.
+Scripts parse stdout as rows, so stdout gets only a command's result. A sentence about
+the rows is a ``note``, which goes to stderr. If there are no rows, one sentence may
+replace the header line.
 """
 
 import json
@@ -21,7 +22,7 @@ from registry.support.names.addresses import host_port
 from registry.support.wording.visible import visible, visible_json
 
 INDENT = 2
-# Without backticks, a command is taken to go on to the end of the line.
+# Matches a suggested command without backticks, which extends to the end of the line.
 _COMMAND = r"(?:(?:^|(?<=: ))(?:registry|pip)|make run) .*"
 _PIECE = re.compile(rf"( *)({_COMMAND}|(?:`[^`]*`|[^ ])+)")
 
@@ -40,7 +41,7 @@ wide_option = click.option(
 
 
 def is_terminal() -> bool:
-    """True if a person reads stdout."""
+    """True if stdout is a terminal."""
     return sys.stdout is not None and sys.stdout.isatty()
 
 
@@ -58,7 +59,7 @@ def say(*lines: str, err: bool = False, wrap: bool = True, colour: str = "") -> 
 
 
 def note(*lines: str) -> None:
-    """Write sentences about a table where a pipe does not take them for rows."""
+    """Write remarks to stderr, so that a script does not mistake them for rows."""
     say(*lines, err=True)
 
 
@@ -88,7 +89,7 @@ def wrapped(line: str, width: int) -> list[str]:
 
 
 def _terminal_width(stream: TextIO | None) -> int:
-    """Return 0 if the stream is no terminal, or does not tell its size."""
+    """Return the terminal's width; 0 if it is unknown, or this is not a terminal."""
     try:
         return os.get_terminal_size(stream.fileno()).columns if stream else 0
     except OSError, ValueError:
@@ -137,7 +138,7 @@ def print_table(
 
     With ``keep_empty``, even a narrow terminal shows columns that have no value.
     """
-    # Imported here, as rich takes longer than a replica's answer.
+    # Imported here, as importing rich takes longer than a request to a replica.
     from registry.commands.printing import tables
 
     tables.write(columns, map(texts_of, rows), keep_empty=keep_empty)
@@ -178,7 +179,8 @@ def address_of(one: _Addressed) -> str:
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    # This covers UNSET without importing msgspec, which some commands do not need.
+    # The test for a false value also covers UNSET, without importing msgspec, which
+    # some commands do not need.
     if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):

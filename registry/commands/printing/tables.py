@@ -7,8 +7,8 @@ In a terminal that is too narrow for a table, each row takes several lines:
     0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11  10.0.0.7:8500  healthy
       eu-1  100     1.4.2    2026-12-23T10:15:02Z
 
-Only sentences, which stand in the last column, are broken between words. A value that
-is wider than the terminal has no line break in it either: the terminal wraps it, and
+Only sentences, which are in the last column, are broken between words. A value that is
+wider than the terminal has no line break in it either: the terminal wraps it, and
 copies it as one line.
 
 A compact table has one line for each row instead, and leaves out what does not fit.
@@ -31,7 +31,7 @@ NOTHING = "-"
 
 GAP = 2
 INDENT = 2
-# A sentence gets at least this many columns of a line, or else lines of its own.
+# The minimum width for a column of sentences. With less room, it gets lines of its own.
 MIN_SENTENCE = 24
 # If at most one row in this many makes the table too wide, the table keeps its layout,
 # and only the rest of each such row moves down a line.
@@ -57,7 +57,7 @@ STATUS_STYLES = {
 }
 
 _Row = Sequence[Text]
-# Where the cells of a column begin: the line of the row, and the column of the screen.
+# Where a column's cells begin: the line within the row, and the offset on the screen.
 _Place = tuple[int, int]
 
 
@@ -92,10 +92,10 @@ def compact_lines(
     width: int,
     optional: Sequence[str],
 ) -> tuple[list[Text], list[str]]:
-    """Return one line for each row, and the names of what is missing in them.
+    """Return one line for each row, and the names of the columns left out.
 
     The ``optional`` columns, most important first, are shown whole or not at all. A
-    line that is still too long loses its end, but no part of its first cell: people
+    line that is still too long is truncated, but never within its first cell: people
     copy that into other commands.
     """
     table = _without_empty_columns(_table(columns, rows))
@@ -104,7 +104,8 @@ def compact_lines(
     widths = [max(column) for column in lengths]
     kept = [number for number, name in enumerate(names) if name not in optional]
     if _total([widths[i] for i in kept]) > width:
-        # A few long addresses must not take the room of all other rows.
+        # Size the first column for typical values, so a few long addresses do not widen
+        # all rows.
         header, *firsts = lengths[0]
         usual = 2 * median_low(firsts or [0])
         widths[0] = max([header, *(length for length in firsts if length <= usual)])
@@ -202,8 +203,8 @@ def _without_empty_columns(table: Sequence[_Row]) -> list[_Row]:
 def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
     """Return the widths of the columns, as narrow as they can be.
 
-    If few cells of one column make the table too wide, they do not count: the rest of
-    their rows goes below them.
+    If only a few cells of one column make the table too wide, they are ignored. The
+    rest of each such row then moves to the next line.
     """
     lengths = _lengths(table)
     widths = [max(column) for column in lengths]

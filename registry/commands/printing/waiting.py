@@ -1,11 +1,12 @@
 """Says on stderr what a command waits for, once the wait has lasted a second.
 
-- A terminal is told about every wait.
-- A pipe or a file is told only about trouble: no leader, or a replica that does not
-  answer. Cron mails every line, and a lock or a large snapshot may take long each time.
-- With ``--output json`` nothing is said, as stderr is for the error's document.
+- In a terminal, every such wait is reported.
+- In a pipe or a file, only trouble is reported: no leader, or a replica that does not
+  respond. Cron mails every line, and a lock or a large snapshot may take long each
+  time.
+- With ``--output json`` nothing is reported, as stderr is reserved for the JSON error.
 
-A command says each line once, however many of its requests wait for the same thing.
+A command prints each line once, however many of its requests wait for the same thing.
 """
 
 import sys
@@ -19,8 +20,9 @@ import click
 
 from registry.commands.printing.output import say
 
-# When a line may come, counted from the start of a wait. A replica needs a moment to
-# miss its leader, so a second look may find trouble where the first found none.
+# The times, from the start of a wait, at which a notice may be printed. A replica needs
+# a moment to notice that its leader is gone, so the second check may find trouble that
+# the first missed.
 TELL_AT_S = (1.0, 4.0)
 # Finding the cause takes time, so the search begins this long before a line is due.
 HEAD_START_S = 0.5
@@ -35,7 +37,7 @@ class Cause(NamedTuple):
 
 
 def begin_notices() -> None:
-    """Let the present command tell about its waits."""
+    """Turn on the notices about long waits for the current command."""
     click.get_current_context().meta.setdefault(_SAID, set())
 
 
@@ -55,9 +57,9 @@ def is_for_programs() -> bool:
 
 @contextmanager
 def waiting_for(what: str | Callable[[], Cause]) -> Iterator[None]:
-    """Tell the user if this block takes long. Use it in the command's own thread.
+    """Print a notice if this block takes long. Use it in the command's own thread.
 
-    A function is called in another thread, and only if the block does take long.
+    If ``what`` is a function, it runs in another thread, and only after a long wait.
     """
     context = click.get_current_context(silent=True)
     said: set[str] | None = context.meta.get(_SAID) if context else None
@@ -87,5 +89,6 @@ def waiting_for(what: str | Callable[[], Cause]) -> Iterator[None]:
     try:
         yield
     finally:
-        with writing:  # The line must not come in the middle of the command's result.
+        # The lock keeps a notice from appearing in the middle of the command's result.
+        with writing:
             done.set()

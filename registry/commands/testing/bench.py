@@ -1,4 +1,4 @@
-"""`registry bench`: how much does a cluster carry?"""
+"""`registry bench`: a load test that finds how many instances a cluster can handle."""
 
 import os
 import sys
@@ -19,10 +19,10 @@ from registry.loadtest.bench.results import OTHER_P99_MS, UNKNOWN, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
 FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
-# A missing check shows only after its interval.
+# The minimum step time with --checked. A missed check shows only after its interval.
 CHECKED_S = 15.0
 MAX_PROCESSES = 64
-# Without a terminal, a long step shows a line so often.
+# Without a terminal, a long step prints a progress line this often.
 PROGRESS_EACH_S = 60
 _USUAL = Mix()
 _SIZE, _PERCENT = Count(1, MAX_INSTANCES), Number(0, 100)
@@ -195,7 +195,10 @@ def _described(plan: Plan) -> str:
 
 
 class _Progress:
-    """A row on stderr for each step. In a terminal, the last row shows each second."""
+    """Prints a row on stderr for each step.
+
+    In a terminal, the current step's row is updated every second.
+    """
 
     def __init__(self) -> None:
         self._shown_s: float | None = None

@@ -1,4 +1,4 @@
-"""`registry drill`: what happens when a cluster's leader dies?"""
+"""`registry drill`: a chaos test that checks that a leader failover loses nothing."""
 
 import math
 import shlex

@@ -1,4 +1,4 @@
-"""What `bench` and `drill` share: the permissions, the question, the token, Ctrl-C."""
+"""Shared by `bench` and `drill`: permission checks, confirmation, token and Ctrl-C."""
 
 import asyncio
 import re
@@ -21,10 +21,10 @@ from registry.support.names.prefix_patterns import matches_tree
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Access, Cluster
 
-# The exit code of a test that says nothing about the cluster.
+# The exit code of a test that could not reach a verdict.
 INCONCLUSIVE = Unavailable.exit_code
 NOT_CLEAN = "Some test instances could not be removed. They expire without an alert."
-# The first version whose leader leaves test instances out of a mass expiry.
+# The first version whose guard against mass expiry ignores test instances.
 KNOWS_TESTS = (0, 7)
 TOKEN_READ_EACH_S = 1.0
 _PREFIX = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}").fullmatch
@@ -48,7 +48,8 @@ def prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
     try:
         return _prepare(urls, prefix, rights)
     except CommandFailed as error:
-        if error.exit_code == CommandFailed.exit_code:  # That is for findings.
+        # Exit code 1 is reserved for a failed test, so use 2.
+        if error.exit_code == CommandFailed.exit_code:
             raise WrongSetting(error.message, error.problem) from None
         raise
 
@@ -82,7 +83,7 @@ def _prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
 
 
 def confirm(status: Cluster, *lines: str, yes: bool) -> None:
-    """Say what will happen, and ask."""
+    """Describe the test, warn of risks, and ask for confirmation."""
     note(*lines)
     if old := [one.node_id for one in status.members if _is_old(one.version)]:
         note(
@@ -125,12 +126,14 @@ def run[T](urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]
     async def main() -> T:
         uses_tls = any(url.startswith("https:") for url in urls)
         target, stopped = Target(logins(), ca_file() * uses_tls), asyncio.Event()
-        # ``prepare`` may have used the replica's socket, which needs no token.
+        # Check access over the network first: ``prepare`` may have used the local
+        # replica's socket, which needs no token.
         for place in range(len(urls)):
             await (connection := Connection(target, place)).ask("GET", "/cluster")
             connection.close()
         for number in _SIGNALS:
-            if signal.getsignal(number) is not signal.SIG_IGN:  # As under nohup.
+            # Ignored signals stay ignored, as under nohup.
+            if signal.getsignal(number) is not signal.SIG_IGN:
                 asyncio.get_running_loop().add_signal_handler(number, stop, stopped)
         following = asyncio.create_task(follow_token(target))
         try:

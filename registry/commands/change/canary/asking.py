@@ -9,36 +9,39 @@ from registry.commands.asking.replicas import ask, ask_upgraded
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.wire.traffic import ServiceTraffic
 
-# The field by which an answer is recognized.
+# A field that every valid response has. Without it, the server is not a registry.
 FIELD = "policy_etag"
-# How often a change is sent, if the policy keeps changing under it.
+# How many times a change is sent if other clients keep changing the policy.
 MAX_TRIES = 5
 
 
 class CanaryClient:
-    """Asks the replica that has answered last. Its methods raise CommandFailed.
+    """Reads and changes one service's release. Its methods raise CommandFailed.
 
-    Each change names the policy that was seen last, so a read must come first.
+    Requests go first to the replica that responded last. Each change is conditional on
+    the ETag of the policy that was read last, so ``read`` must be called first.
     """
 
     def __init__(self, urls: list[str], name: str, *, unlists: bool = False) -> None:
         self.name = name
-        # A rollback also takes the version off the lists, if the registry can do that.
+        # If True, a rollback also unlists the version, where the registry supports
+        # that.
         self.unlists = unlists
-        # The last answer, as it came.
+        # The JSON of the last response, unchanged.
         self.document: dict[str, object] = {}
         self._urls = list(urls)
         self._last: ServiceTraffic | None = None
 
     def read(self, *, instances: int = 0, consistent: bool = True) -> ServiceTraffic:
-        """Return the versions, and so many instances."""
+        """Return the traffic metrics by version, and for up to N ``instances``."""
         path = path_of(
             *("services", self.name, "traffic"),
             instances=instances,
             consistent="true" if consistent else None,
         )
         answer = _read(self._urls, path)
-        # A replica that has just restarted knows fewer calls than the others.
+        # The call count drops if the replica has just restarted. Then try another
+        # replica.
         if self._last is not None and _calls(answer) < self._last.calls:
             with suppress(CommandFailed):
                 other = _read([*self._urls[1:], self._urls[0]], path)
@@ -50,11 +53,11 @@ class CanaryClient:
         return self._write("PUT", {"version": version, "pct": pct})
 
     def promote(self, version: str | None) -> ServiceTraffic:
-        """Give all calls to a version; None stands for the canary."""
+        """Give all calls to a version. None means the current canary."""
         return self._write("POST", {"version": version} if version else {}, "promote")
 
     def roll_back(self, version: str | None) -> ServiceTraffic:
-        """Take all calls from a version; None stands for the canary."""
+        """Stop all calls to a version. None means the current canary."""
         body: dict[str, object] = {"version": version} if version else {}
         if self.unlists and self._last and self._last.can_unlist:
             body["unlist"] = True
@@ -84,12 +87,15 @@ def _calls(answer: JsonAnswer) -> int:
 
 
 def is_outdated(error: CommandFailed) -> bool:
-    """True if a write found another policy: the leader's, a person's, or its own."""
+    """True if a write failed because the policy had changed since it was read.
+
+    The leader, a person, or an earlier try of the same write may have changed it.
+    """
     return error.status == HTTPStatus.PRECONDITION_FAILED
 
 
 def is_temporary(error: CommandFailed) -> bool:
-    """True if a later try may work. A write may have taken effect all the same."""
+    """True if a retry may work. The failed write may still have taken effect."""
     return (
         isinstance(error, Unavailable)
         or is_outdated(error)

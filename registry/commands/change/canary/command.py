@@ -156,7 +156,8 @@ def _schedule(
         meant = words.command_line(name, "v2", "--steps", "5,25,50")
         raise WrongSetting("--steps needs a VERSION").with_hint(f"for example: {meant}")
     steps = [_number(part) or 0.0 for part in text.split(",")]
-    if steps[-1] == 100:  # The promotion follows the last step anyway.
+    # Drop a final 100: the promotion follows the last step anyway.
+    if steps[-1] == 100:
         steps.pop()
     if not steps or not all(MIN_PCT <= pct <= MAX_PCT for pct in steps):
         raise WrongSetting(
@@ -227,7 +228,10 @@ def _written(
     goal: Canary,
     traffic: ServiceTraffic,
 ) -> ServiceTraffic:
-    """Write, unless a person changes the release meanwhile. Raises CommandFailed."""
+    """Call ``write``, and retry if the policy has changed meanwhile.
+
+    Raises CommandFailed if someone else has changed the release itself.
+    """
     before = traffic.canary
     for _ in range(MAX_TRIES):
         try:
@@ -244,7 +248,7 @@ def _written(
         if (now := traffic.canary) is not None and _is_reached(goal, now, before):
             if service.unlists and words.failed_unlisting(traffic):
                 continue
-            return traffic  # An earlier try has worked, and its answer was lost.
+            return traffic  # An earlier try worked, and its response was lost.
         if (now and now.step) != (before and before.step):
             state = words.release_line(traffic)
             text = f"nothing was changed, as somebody else was faster: {state}"
@@ -258,7 +262,7 @@ def _written(
 def _with_way_out(
     error: CommandFailed, traffic: ServiceTraffic, goal: Canary
 ) -> CommandFailed:
-    """A version that has been retired gets calls again only by its name."""
+    """Add a hint that a retired version must be promoted by name to get calls."""
     canary = traffic.canary
     if canary is None or canary.phase == ReleasePhase.RUNNING:
         return error

@@ -1,37 +1,43 @@
-"""Tells whether a canary is to blame when breakers, checks or crashes cut it off. Pure.
+"""Decides whether a canary is at fault when all its instances become unlisted.
 
-The other versions then take its calls. If the cause is a shared dependency or a bad
-request, they fail, too. Waiting costs little, as the canary gets only trial calls.
+Breakers, health checks or crashes can unlist them. The other versions then take the
+canary's calls. If the cause is a shared dependency or a bad request, those versions
+fail, too. Waiting to see that costs little, as the canary gets only trial calls. This
+module does no I/O.
 """
 
 from math import inf, sqrt
 
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
-# Breakers act within a second, but the failures of the others are counted later. By
-# default, the first trial calls have also begun this long after the last good look.
+# How long to wait before blaming a canary that breakers have ejected. Breakers act
+# within a second, but the other versions' failures are counted later. With default
+# settings, the first trial calls have also begun this long after the last good poll.
 GRACE_S = 8.0
-# Each instance has its own checks, so they notice a shared fault at different times.
-# A crashed instance has as long to restart.
+# The same wait after failed checks or crashes. Each instance has its own checks, which
+# notice a shared fault at different times. A crashed instance gets this long to
+# restart.
 CHECKS_GRACE_S = 30.0
-# A version with this error ratio is in trouble, even if the ratio has not risen.
+# Another version with this error ratio counts as failing, even if it has not risen.
 TROUBLE_RATIO = 0.10
-# An excuse outlasts its cut-off by this time, as one fault often causes several.
+# After the other versions have failed, too, the canary is not blamed for this long,
+# because one fault often causes several ejections.
 EXCUSED_FOR_S = 60.0
 
 
 class CutOffWatch:
-    """Must see each answer of a release."""
+    """Tracks a canary's ejections. Call ``is_to_blame`` with every poll's result."""
 
     def __init__(self) -> None:
-        # The last answer before the cut-off: its time, the others' calls and errors.
+        # From the last poll before the ejection: its time, and the other versions'
+        # total calls and errors.
         self._before: tuple[float, int, int] | None = None
         self._excused_s = -inf
 
     def is_to_blame(
         self, traffic: ServiceTraffic, own: VersionTraffic, now_s: float
     ) -> bool:
-        """True if it stays cut off while the other versions do as well as before."""
+        """True if the canary stays unlisted while the others do as well as before."""
         others = [one for one in traffic.versions if one is not own]
         calls, errors = sum(v.calls for v in others), sum(v.errors for v in others)
         if self._before is None or not cut_off_by(traffic, own):
@@ -52,7 +58,10 @@ class CutOffWatch:
 
 
 def cut_off_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
-    """Say what keeps all its instances off the lists; empty in a failover, too."""
+    """Name what has unlisted all instances of a version.
+
+    Empty if some are listed, if the cause is unknown, or during a failover.
+    """
     if own.listed or any(one.remote for one in traffic.versions):
         return ""
     if own.cut_off and any(one.listed for one in traffic.versions):

@@ -1,15 +1,16 @@
-"""Decides what a release by steps does next. Pure: the caller asks, writes and waits.
+"""Decides the next action of a stepwise release. The caller does all I/O.
 
 1. The state of the release is in the registry. Each decision follows from the latest
-   answer, so a lost answer or a killed command needs no repair.
-2. The release is ours while the canary has the share that we saw last, or the one that
-   we have asked for. Any other change is a person's, and ends the command.
+   response, so a lost response or a killed command needs no repair.
+2. The release is ours while the canary has the share that we saw last, or the share
+   that we requested. Any other change was made by a person, and ends the command.
 3. A step passes once it is ``every_s`` old and its verdict is good.
-4. Only time in which the registry answers counts against the canary.
+4. Only time in which the registry responds counts toward the canary's timeouts.
 5. A decision to roll back is final.
-6. With ``wait_s``, a share is raised only once it has its instances. Until the first
-   step has them, the canary gets the least share. Without a split, its instances would
-   get calls like any other, and those of an unlisted version would never be listed.
+6. With ``wait_s``, a share is raised only once the canary has enough instances for it.
+   Until there are enough for the first step, the canary gets the minimum share. Without
+   any split, its instances would get calls like all others, and the instances of an
+   unlisted version would never be listed.
 """
 
 import shlex
@@ -29,17 +30,18 @@ from registry.wire.traffic import (
     VersionVerdict,
 )
 
-# Replicas write the counts of a release this often, so it is no use to look more often.
+# The poll interval. Replicas write a release's call counts only this often.
 LOOK_S = 2.0
-# A longer time between two answers is an interruption. Replicas keep their counts
-# meanwhile, so the figures are complete only SETTLE_S later.
+# More than GAP_S between two responses counts as an interruption. Replicas hold back
+# their counts during one, so the traffic metrics are complete only SETTLE_S later.
 GAP_S, SETTLE_S = 5.0, 5.0
 # A release that cannot be watched or advanced for this time is rolled back.
 MAX_SILENCE_S = 300.0
-# How long a rollback is tried.
+# How long a failing rollback is retried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
-# The calls that the manual asks for. With more, "too few calls" would mislead.
+# The number of calls that the manual recommends for a verdict. Above it, reporting "too
+# few calls" would mislead.
 ENOUGH_CALLS = 300
 HOW_TO_REPORT = (
     "callers must use `registry proxy`, Envoy with a file from `registry envoy-config`"
@@ -77,30 +79,31 @@ class Decision(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The rising shares of a version, and the least and the most time of each."""
+    """A version's rising shares, and the minimum and maximum time of each step."""
 
     version: str
     steps: tuple[float, ...]
     every_s: float
     timeout_s: float
-    # How long each share waits for its instances; 0: it is set without them.
+    # How long each step waits for enough instances. With 0, steps do not wait.
     wait_s: float = 0.0
 
     @property
     def look_s(self) -> float:
-        """The time between two looks."""
+        """The time between two polls."""
         return min(LOOK_S, self.every_s / 4)
 
 
 def default_timeout_s(every_s: float) -> float:
-    """Return how long a step may take if the user does not say."""
+    """Return a step's timeout if --timeout is not given."""
     return max(2 * every_s, MIN_TIMEOUT_S)
 
 
 def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
-    """Return how many instances carry a share with the load that the old ones had.
+    """Return how many instances a share needs, at the old version's load per instance.
 
-    The largest count of old instances holds, as they may be stopped during a release.
+    Uses the highest count of old instances seen, as some may be stopped during a
+    release.
     """
     counts = []
     for traffic in answers:
@@ -112,21 +115,24 @@ def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
 
 
 class Rollout:
-    """One run of the command. Times are monotonic."""
+    """The state of one run of `canary --steps`. Times are monotonic."""
 
     def __init__(self, schedule: Schedule, first: ServiceTraffic, now_s: float) -> None:
-        """``first`` is the first answer; pass it to ``decide``, too."""
+        """``first`` is the first response. Pass it to ``decide``, too."""
         self._schedule, self._first = schedule, first
         canary = self._own(first)
         # The share of the present step; 0 until the release has begun.
         self.pct = canary.pct if canary and _is_running(canary) else 0.0
-        # The share that a write may have set; 100 stands for the promotion.
+        # The share that we last requested, which may or may not be set. 100 means
+        # promotion.
         self.asked_pct = 0.0
         self._step_before = canary.step if canary else None
         self._has_come_up = self.pct > schedule.steps[0]
-        # The age of the step when the canary came up, and the time watched since.
+        # The step's age when the canary was first listed, and the time observed since
+        # then.
         self._up_at_s = self._watched_s = 0.0
-        # The time watched since the next share began to wait for its instances.
+        # The time observed since the next step began to wait for instances, if it is
+        # waiting.
         self._waited_s: float | None = None
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
@@ -135,7 +141,7 @@ class Rollout:
 
     @property
     def has_given_up(self) -> bool:
-        """True once it has decided to roll back."""
+        """True once the release is to be rolled back."""
         return self._rollback is not None
 
     def needed(self, pct: float, traffic: ServiceTraffic) -> int:
@@ -143,7 +149,7 @@ class Rollout:
         return instances_needed(self._schedule.version, pct, self._first, traffic)
 
     def give_up(self, reason: str, now_s: float) -> Decision:
-        """Decide to roll back. The first reason stays."""
+        """Decide to roll back. Later calls keep the first reason."""
         if self._rollback is None:
             is_touched = self.pct or self.asked_pct
             what = RolloutAction.ROLL_BACK if is_touched else End.NOT_BEGUN
@@ -152,7 +158,7 @@ class Rollout:
         return self._rollback
 
     def decide(self, traffic: ServiceTraffic | None, now_s: float) -> Decision:
-        """Take a consistent answer, or None if there was none."""
+        """Decide from a consistent read, or from None if the read failed."""
         if traffic is not None:
             self._count_time(now_s)
             if (end := self._follow(traffic, now_s)) is not None:
@@ -182,7 +188,7 @@ class Rollout:
                 self._waited_s += pause_s
 
     def _follow(self, traffic: ServiceTraffic, now_s: float) -> Decision | None:
-        """Note a step that has taken effect. Return the end, if the release is over."""
+        """Track the current step. Return a final decision if the release is over."""
         canary = self._own(traffic)
         if canary is None:
             if self.pct:
@@ -244,7 +250,8 @@ class Rollout:
         if not lack and left_s <= 0:
             return self._advance(traffic, now_s)
         timeout_s = schedule.timeout_s
-        # The wait after a single crash must not use up the time of a good version.
+        # After a crash the verdict stays "unstable" for a while. Extend the timeout, so
+        # that one crash does not fail a good version.
         if own.listed and own.verdict == VersionVerdict.UNSTABLE:
             timeout_s += MAX_CRASH_WAIT_S
         if lack and self._watched_s >= timeout_s:
@@ -270,14 +277,14 @@ class Rollout:
             advice = "start them sooner, or use a longer --wait-for-instances"
             waited = f"it waited {duration(wait_s)} for {instances}"
             return self.give_up(f"{waited}; {advice}", now_s)
-        # New instances may cast doubt on the verdict, which then has its whole time.
+        # New instances may change the verdict, so restart the step's timeout.
         self._watched_s, self._in_control_s = 0.0, now_s
-        # Pipelines read the number behind "waiting for".
+        # Pipelines parse the number after "waiting for".
         return Decision(RolloutAction.WAIT, f"waiting for {instances}", pct)
 
 
 def too_little_traffic(schedule: Schedule, pct: float, traffic: ServiceTraffic) -> str:
-    """Warn if a step may time out for lack of calls; empty if not, or if unknown."""
+    """Return a warning if a step may time out for lack of calls, or else ""."""
     rates = (one.traffic.calls_per_second for one in traffic.versions if one.traffic)
     per_s = sum(rates) * pct / 100
     if not 0 < (calls := per_s * schedule.timeout_s) < ENOUGH_CALLS:
@@ -290,7 +297,7 @@ def too_little_traffic(schedule: Schedule, pct: float, traffic: ServiceTraffic) 
 
 
 def shortage(needed: int, pct: float, own: VersionTraffic) -> str:
-    """Such as "5 instances to take 25 % (2 listed, 1 not listed)"."""
+    """Format a text like "5 instances to take 25 % (2 listed, 1 not listed)"."""
     unlisted = own.instances - own.remote - own.listed
     has = f"{own.listed} listed" + f", {unlisted} not listed" * (unlisted > 0)
     return f"{needed} instance{'s' * (needed != 1)} to take {pct:g} % ({has})"
@@ -307,7 +314,7 @@ def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     if not own.listed:
         return "none of its instances is listed yet"
     others = [one for one in traffic.versions if one is not own]
-    # The registry would refuse the next share.
+    # Without a healthy old version, the registry would refuse to set the next share.
     if any(v.unhealthy for v in others) and not any(v.listed for v in others):
         return "no other version has a healthy instance"
     if not any(one.traffic for one in traffic.versions):

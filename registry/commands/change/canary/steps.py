@@ -1,4 +1,4 @@
-"""Runs a release by steps: asks, writes and waits as ``rollout`` decides.
+"""Runs a stepwise release: polls, writes and waits as ``rollout`` decides.
 
 Nothing interrupts this loop. A signal, or output that cannot be written, only becomes a
 reason to roll back, so a second signal cannot cut the rollback short.
@@ -36,12 +36,12 @@ from registry.wire.traffic import ServiceTraffic
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # How soon a wait notices a signal, and how soon a failed write is tried again.
 TICK_S, RETRY_S = 0.1, 0.5
-# If only the figures change, a line of progress comes this often.
+# While only the traffic metrics change, a progress line is printed this often.
 PROGRESS_S = 30.0
 
 
 class Steps:
-    """One release, from its present step to its end."""
+    """Drives one release from its current step to its end, and prints progress."""
 
     def __init__(
         self,
@@ -52,11 +52,12 @@ class Steps:
         now_s: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        """Reads the release. Raises CommandFailed."""
+        """Read the current state of the release. Raises CommandFailed."""
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
-        # The version before its promotion, after which it may no longer count as new.
+        # The version's metrics before the promotion; afterwards it may not count as
+        # new.
         self._judged = self._seen.of(schedule.version)
         if service.unlists and not self._seen.can_unlist:
             text = f"nothing was changed, as {words.CANNOT_UNLIST}"
@@ -66,7 +67,7 @@ class Steps:
         self._subject = f"{service.name} {schedule.version}"
         self._stop_reason = ""
         self._error: CommandFailed | None = None
-        # What the last line of progress was about, and its time.
+        # The topic and the time of the last progress line, to avoid repeating it.
         self._topic: object = None
         self._said_s = 0.0
         self._need: object = None
@@ -110,7 +111,8 @@ class Steps:
         until_s = self._now_s() + self._schedule.look_s
         while not self._stop_reason and self._now_s() < until_s:
             self._sleep(TICK_S)
-        # A rollback does not wait for a read: If-Match finds out if one is needed.
+        # Roll back without reading first. If our copy is stale, If-Match fails the
+        # write.
         return self._decide(None) if self._stop_reason else self._look()
 
     def _write(self, decision: Decision) -> Decision:
@@ -143,7 +145,7 @@ class Steps:
         reason = f"the next step was refused: {error.message}"
         return self._rollout.give_up(reason, self._now_s())
 
-    # -- what it says
+    # -- output
 
     def _show_needs(self) -> None:
         shares = (
@@ -158,7 +160,10 @@ class Steps:
             self._say(f"registry: {warning}", err=True)
 
     def _ask_for_instances(self, pct: float) -> None:
-        """A pipeline must act on this, so it is the only progress that JSON shows."""
+        """Print how many instances are needed, so that a pipeline can start them.
+
+        This is the only progress line in JSON output.
+        """
         need = {"instances_needed": self._rollout.needed(pct, self._seen), "pct": pct}
         if need != self._need:
             self._need = need
@@ -171,9 +176,9 @@ class Steps:
         step = (
             f"step {number} of {len(steps)}, {pct:g} %" if number else "before step 1"
         )
-        # Until the release has begun, the figures are those of an earlier attempt.
+        # Until the release has begun, the traffic metrics are from an earlier attempt.
         text = f"{step}: {words.figures(own)}; {state}" if pct else f"{step}: {state}"
-        # The numbers in a state change with each look.
+        # Leave the digits out of the topic, as they change with every poll.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
 
@@ -253,7 +258,7 @@ class Steps:
 
     @contextmanager
     def _stopped_by_signals(self) -> Iterator[None]:
-        """Signals that are ignored, as under `nohup`, stay so."""
+        """Turn stop signals into a rollback. Ignored signals (`nohup`) stay ignored."""
 
         def stop(number: int, _frame: object) -> None:
             self._stop_reason = f"the command got {signal.Signals(number).name}"
@@ -277,7 +282,7 @@ def _summary(error: CommandFailed) -> str:
 
 
 def _discard_unwritten() -> None:
-    """Python flushes at the end, and would replace the exit code if that fails."""
+    """Drop unwritable output, as a failed flush at exit would change the exit code."""
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()

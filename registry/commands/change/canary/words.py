@@ -72,7 +72,7 @@ def print_instances(traffic: ServiceTraffic) -> None:
 
 
 def figures(one: VersionTraffic) -> str:
-    """Such as "120 calls, 2 failed, 9 given up, p95 14ms"."""
+    """Format a text like "120 calls, 2 failed, 9 given up, p95 14ms"."""
     p95 = "" if one.p95_ms is None else f", p95 {_latency(one.p95_ms)}"
     kinds = {"given up": one.given_up, "with 4xx": one.client_errors}
     more = "".join(f", {count:,} {kind}" for kind, count in kinds.items() if count)
@@ -81,7 +81,7 @@ def figures(one: VersionTraffic) -> str:
 
 
 def not_judged(one: VersionTraffic) -> list[str]:
-    """Say what the verdict on a version could not see."""
+    """List the aspects of a version that its verdict could not compare."""
     if one.verdict == VersionVerdict.GOOD and not one.compared:
         what = "4xx answers" if one.p95_ms else "speed and 4xx answers"
         return [f"{what} were not judged, and the replica is older than 0.5.0"]
@@ -96,7 +96,7 @@ def overload(needed: int, pct: float, own: VersionTraffic) -> Iterator[str]:
 
 
 def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:
-    """Say how far the release has come."""
+    """Describe the state of the release in one line."""
     name, canary = traffic.service_name, traffic.canary
     if canary is None:
         return f"{name} has no canary"
@@ -111,7 +111,7 @@ def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:
 
 
 def warnings(traffic: ServiceTraffic) -> Iterator[str]:
-    """Say what keeps the release from working as it seems to."""
+    """Yield warnings about anything that keeps the release from working as intended."""
     canary = traffic.canary
     has_ended = canary is not None and canary.phase != ReleasePhase.RUNNING
     if any(one.remote for one in traffic.versions):
@@ -153,7 +153,7 @@ def shares_line(traffic: ServiceTraffic) -> str:
 
 
 def failed_rollback(traffic: ServiceTraffic) -> str:
-    """Say that a retired canary stands in for the others; empty if it does not."""
+    """Return a message if a rolled-back canary still gets calls, or else ""."""
     canary, name = traffic.canary, traffic.service_name
     if canary is None or not (own := traffic.of(canary.version)).share_pct:
         return ""
@@ -166,7 +166,7 @@ def failed_rollback(traffic: ServiceTraffic) -> str:
 
 
 def failed_unlisting(traffic: ServiceTraffic) -> str:
-    """Say that the canary is not unlisted; empty if it is."""
+    """Return a message if the canary has not been unlisted, or else ""."""
     if traffic.canary is None or traffic.canary.version in traffic.unlisted:
         return ""
     if not traffic.can_unlist:
@@ -197,7 +197,7 @@ def relisted(before: ServiceTraffic, after: ServiceTraffic) -> Iterator[str]:
 
 
 def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
-    """Name the calls that the split does not decide, and what is unlisted."""
+    """Yield warnings about calls that bypass the split, and about unlisted versions."""
     yield from _unlisted(traffic)
     if matched := [
         _name(v.version) for v in traffic.versions if v.has_only_matched_calls
@@ -211,7 +211,7 @@ def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
 
 
 def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
-    """Name the callers that a split does not steer, and say what they get."""
+    """Name the callers that ignore the split, and say which versions they reach."""
     if not (count := traffic.callers_without_policies_count):
         return
     names = [
@@ -236,7 +236,7 @@ def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
 
 
 def command_line(*arguments: str) -> str:
-    """Return a line of this command, to be copied."""
+    """Build a `registry canary` command for the user to copy."""
     return login_files.command_line("canary", *arguments)
 
 
@@ -249,7 +249,8 @@ def _pct(one: VersionTraffic) -> str:
 
 
 def _instances(one: VersionTraffic) -> int | str:
-    remote = one.remote if is_terminal() else 0  # Programs read `N` or `N/M`.
+    # Only in a terminal: scripts expect this cell to be `N` or `N/M`.
+    remote = one.remote if is_terminal() else 0
     own = one.instances - remote
     here = own if one.listed == own else f"{one.listed}/{own}"
     return f"{here} + {remote} remote" if remote else here

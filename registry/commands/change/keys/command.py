@@ -95,7 +95,8 @@ def put(
       registry keys put config/shop/retries -- -1
       cat logo.png | registry keys put config/shop/logo -
     """
-    if value.startswith(b"@") and os.path.isfile(value[1:]):  # Consul would send it.
+    # Consul's CLI would read this file. Refuse, rather than store "@name" silently.
+    if value.startswith(b"@") and os.path.isfile(value[1:]):
         raise WrongSetting("to send this file, or this text, pipe it to `put KEY -`")
     if value == b"-":
         value = sys.stdin.buffer.read(MAX_VALUE_BYTES + 1)
@@ -157,7 +158,8 @@ def delete(
         one.refuse_if_locked(force=force)
     if not yes:
         click.confirm(visible(f"Delete {key}, with {what}?"), abort=True, err=True)
-    # Only the counted keys are deleted, and only if they have not changed since.
+    # Delete only the keys that were listed above, and only if they have not changed
+    # since.
     _in_batches(urls, store.delete_batch, [replace(one, value=b"") for one in found])
     return print_result(output, {"deleted": len(found)}, f"{key}: deleted {what}")
 
@@ -282,7 +284,7 @@ def _tree(urls: list[str], name: str) -> list[StoredKey]:
 
 
 def _visible_tree(urls: list[str], name: str) -> list[StoredKey]:
-    """Like ``_tree``, but tell the user if the token may hide keys."""
+    """Like ``_tree``, but warn if the token may not be able to read all keys."""
     found = _tree(urls, name)
     if not store.sees_whole_tree(urls, _prefix(name)):
         if not found:
@@ -303,13 +305,17 @@ def _level(urls: list[str], folder: str) -> Iterator[tuple[object, ...]]:
 
 
 def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
-    """Yield a tree whenever its index differs. Another cluster's may even be lower."""
+    """Yield the folder's keys whenever its index changes.
+
+    A lower index is a change, too: the cluster may have been replaced.
+    """
     index, is_cut_off = None, False
     if not store.sees_whole_tree(urls, _prefix(name)):
         note(PARTIAL)
     while True:
         try:
-            # Wait on the names of one level, so that an idle watch loads no values.
+            # Block on a listing of one level's names, so that an idle watch loads no
+            # values.
             latest = store.ask_key(
                 urls, "GET", name, keys="", separator="/", index=index, wait=WAIT
             ).field("index")

@@ -16,7 +16,7 @@ from registry.commands.printing.output import note
 
 @contextmanager
 def edited(old: StoredKey) -> Iterator[bytes]:
-    """Yield the new value. After any failure, a changed text stays in its file."""
+    """Yield the edited value. After a failure, the user's edits are kept in a file."""
     if not _is_text(old.value):
         raise CommandFailed(f"{old.key} is not UTF-8 text; use `get` and `put`")
     ending = re.search(r"\.\w{1,10}\Z", old.key)
@@ -43,7 +43,10 @@ def _is_text(value: bytes) -> bool:
 
 
 def _in_style_of(old: bytes, new: bytes) -> bytes:
-    """Undo what editors do to line ends and the byte-order mark. Empty means cancel."""
+    """Undo an editor's changes to line ends and the byte-order mark.
+
+    An empty text cancels the edit, so the old value is returned.
+    """
     new = new.removeprefix(BOM_UTF8)
     if not new.strip():
         return old

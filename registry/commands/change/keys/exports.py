@@ -10,17 +10,18 @@ from registry.support.parsing.text_files import decode, parse_json
 MAX_FLAGS = 2**64 - 1
 TOO_LARGE = f"a value may have at most {MAX_VALUE_BYTES} bytes"
 _PLACES = ("namespace", "partition")
-# These have a meaning only in the cluster that the key comes from.
+# Fields that an import ignores, as they are meaningful only in the key's source
+# cluster.
 _IGNORED = ("createindex", "modifyindex", "lockindex", "session")
 
 
 def entry_of(one: StoredKey) -> dict[str, object]:
-    """Return a key as an export has it."""
+    """Convert a key to an entry of an export file."""
     return {"key": one.key, "flags": one.flags, "value": b64encode(one.value).decode()}
 
 
 def read_export(content: bytes) -> dict[str, StoredKey]:
-    """Check a whole file. Raises ValueError, which never repeats a value."""
+    """Parse an export file. Raises ValueError, whose text never quotes a value."""
     if len(content) > MAX_JSON_BYTES:
         raise ValueError(f"has more than {MAX_JSON_BYTES} bytes")
     entries = parse_json(decode(content))

@@ -1,4 +1,4 @@
-"""`registry apply`: make the cluster's settings those of some files."""
+"""`registry apply`: change the cluster's settings to match some files."""
 
 import signal
 from collections.abc import Iterable, Iterator, Sequence
@@ -36,16 +36,16 @@ from registry.support.wording.enumerations import listed
 from registry.sync.files.scan import MAX_NAMED
 from registry.wire.cluster import Access
 
-# Longer values are shown whole, as the time for a diff grows with their square.
+# Longer values are shown in full, because a diff takes quadratic time.
 MAX_DIFF_LINES = 2_000
-# The search for a mistyped name costs a replica much time.
+# Suggest corrections for at most this many names, as each search is slow on a replica.
 MAX_UNKNOWN_NAMES = 20
 _SIGNS = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
 
 
 @dataclass(slots=True)
 class _Shown:
-    """One change in the output. ``done`` is None if its request got no answer."""
+    """One change in the output. ``done`` is None if its request got no response."""
 
     action: str
     kind: str
@@ -113,7 +113,8 @@ def apply(
     urls, pruned, writes = parse_urls(url), Patterns.of(prune), not (dry_run or check)
     wanted = read_path(path, prunes=bool(prune))
     access = cluster.access_at(urls)
-    # Lists leave out what the token may not read, which would look like absent.
+    # Check permissions first: lists omit what the token may not read, and those
+    # settings would seem to be missing.
     services = {*wanted.expectations, *wanted.policies, *pruned.services}
     _demand(_lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys}))
     found = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
@@ -178,8 +179,13 @@ def _refuse_doubtful_removals(wanted: FileSettings, changes: list[Change]) -> No
 def _read_back(
     urls: list[str], wanted: FileSettings, pruned: Patterns, found: Difference
 ) -> None:
-    """A write guards only its own setting, so any other may have changed meanwhile."""
-    # Name the pruned policies, too, so that their applied routes are replaced.
+    """Compare again after writing, and fail if the cluster still differs.
+
+    Each write is conditional only on its own setting, so another client may have
+    changed other settings meanwhile.
+    """
+    # Include the pruned policies, so that their recorded default routes are updated,
+    # too.
     changed = {
         one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
     }
@@ -202,7 +208,10 @@ def _read_back(
 
 
 def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
-    """Let later runs know whether a file's shares have changed during a release."""
+    """Record the applied default routes in the cluster.
+
+    During a release, later runs use them to see whether a file's shares have changed.
+    """
     try:
         for name, (route, etag) in found.unrecorded.items():
             if not _lacking_to_record(access, [name]):
@@ -215,7 +224,10 @@ def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
 def _put_back_keys(
     urls: list[str], changes: list[Change], shown: list[_Shown], error: CommandFailed
 ) -> None:
-    """Undo the pruning of keys: a run that needs them may have exited with 0."""
+    """Restore pruned keys after a conflict with another client.
+
+    That client may be another `apply` that needs these keys and has exited with 0.
+    """
     removed = [
         (change.before, one)
         for change, one in zip(changes, shown, strict=True)
@@ -268,7 +280,10 @@ def _demand(lacking: list[str]) -> None:
 
 
 def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
-    """False if calls would begin to fail or fail over, as for a stopped version."""
+    """False if the change would make calls fail or fail over.
+
+    For example, a new route may point to a version that has been stopped.
+    """
     if not isinstance(change, PolicyChange):
         return True
     name, before, after = change.name, change.before.policy, change.after.policy
@@ -280,7 +295,7 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
     if not (new.fails or new.failover):
         return True
     old = cluster.preview(urls, name, before).routes[-1]
-    # During an outage, nothing tells whether a new route would prolong it.
+    # During an outage, the preview cannot show whether a new route would prolong it.
     is_doubtful = default_route(after) not in (None, default_route(before)) and (
         is_known(urls, name) or callers_of(urls, name).outage
     )
@@ -339,10 +354,10 @@ def _counted(shown: list[_Shown]) -> str:
 
 
 def _write(urls: list[str], changes: list[Change], shown: list[_Shown]) -> None:
-    """Mark what is done. The error says how far it has come."""
+    """Write the changes, and mark each as done. An error says how many were made."""
     done = 0
     sent: list[_Shown] = []
-    # A pipeline cancels its job with this signal.
+    # Treat SIGTERM like Ctrl-C, as CI pipelines cancel their jobs with it.
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         for step in cluster.steps(changes):

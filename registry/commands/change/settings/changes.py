@@ -1,9 +1,10 @@
-"""What differs between the files and the cluster. Pure.
+"""Computes the differences between the files and the cluster, without I/O.
 
 A release owns the default route of its service. So policies are compared without its
-split, and the split is put back when a policy is written. A file may name the shares
-that are in force, or keep those that were last applied. The cluster records these from
-schema 14 on. Only without such a record do we guess them from the policy's history.
+split, and the split is put back when a policy is written. During a release, a file is
+accepted if it has the shares that are in force, or the shares that were last applied.
+The cluster records the applied shares from schema 14 on. Only without such a record do
+we guess them from the policy's history.
 """
 
 from collections.abc import Mapping, Sequence
@@ -30,41 +31,50 @@ _GUESSED = (
 
 
 class Patterns(NamedTuple):
-    """Names, or prefixes with a star, as in the rights of a token."""
+    """Names, or prefixes with a star, as in a token's permissions."""
 
     services: Sequence[str]
     keys: Sequence[str]
 
     @classmethod
     def of(cls, given: Sequence[str]) -> Self:
-        """Only a slash makes it a pattern of keys, or `*` would take Vault's, too."""
+        """Sort patterns into those for services and those for keys.
+
+        Only a pattern with a slash is for keys. Otherwise `*` would also prune the keys
+        of other programs, such as Vault.
+        """
         keys = [one.removeprefix("/") for one in given if "/" in one]
         return cls([one for one in given if "/" not in one], keys)
 
 
 class StoredPolicy(NamedTuple):
-    """``release`` is the version that its split is for. Defaults have no ``etag``."""
+    """A service's policy in the cluster.
+
+    ``release`` is the version being released, if a release owns the split. ``etag`` is
+    empty if the service has no policy of its own.
+    """
 
     policy: Policy = DEFAULT
     etag: str = ""
     release: str | None = None
-    # Has only the default route that was last applied; None: it is not known.
+    # A policy with only the default route that was last applied, or None if not
+    # recorded.
     applied: Policy | None = None
 
     @property
     def own(self) -> Policy:
-        """The part that belongs into a file."""
+        """The part that files control: the policy without a release's split."""
         return without_split(self.policy) if self.release else self.policy
 
     def replaced_by(self, wanted: Policy) -> Self:
-        """Return it with all that may change of another policy."""
+        """Return a copy with the wanted policy, but keep a release's default route."""
         if self.release:
             wanted = with_default_route(wanted, default_route(self.policy))
         return self._replace(policy=wanted)
 
 
 class PastPolicy(NamedTuple):
-    """One entry of a policy's history. ``is_automatic``: the leader has written it."""
+    """One entry of a policy's history. ``is_automatic`` means the leader wrote it."""
 
     policy: Policy
     is_automatic: bool
@@ -72,18 +82,19 @@ class PastPolicy(NamedTuple):
 
 @dataclass(slots=True)
 class Stored:
-    """What the cluster has."""
+    """The settings that are stored in the cluster."""
 
     expectations: dict[str, int]
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
-    # Newest first. Only where a release and a file have shares, and no record exists.
+    # Policy histories by service, newest first. Loaded only if both a release and a
+    # file set shares for the service, and its applied shares are not recorded.
     histories: dict[str, list[PastPolicy]]
     records_applied: bool = False
 
 
 class KeyChange(NamedTuple):
-    """A new key has the index 0 ``before``. None removes the key."""
+    """A change of a key. A new key has ``before.index`` 0; ``after=None`` deletes."""
 
     name: str
     before: StoredKey
@@ -91,7 +102,7 @@ class KeyChange(NamedTuple):
 
 
 class ExpectationChange(NamedTuple):
-    """None stands for no expectation."""
+    """A change of an expectation. None means that there is no expectation."""
 
     name: str
     before: int | None
@@ -99,7 +110,7 @@ class ExpectationChange(NamedTuple):
 
 
 class PolicyChange(NamedTuple):
-    """Both policies have the split of a release, if there is one."""
+    """A change of a policy. Both sides include the split of a release, if any."""
 
     name: str
     before: StoredPolicy
@@ -111,18 +122,19 @@ Change = KeyChange | ExpectationChange | PolicyChange
 
 @dataclass(slots=True)
 class Difference:
-    """The changes in the order of writing, and sentences about the rest."""
+    """The changes in the order of writing, and messages about what is left alone."""
 
     changes: list[Change] = field(default_factory=list)
-    # What the files want, and cannot have now.
+    # Messages about settings in the files that cannot be applied now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # Accepted policies whose default route is not on record, and the ETags in force.
+    # By service: a default route that must still be recorded as applied, and the ETag
+    # of the current policy.
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
 def compare(wanted: FileSettings, stored: Stored, pruned: Patterns) -> Difference:
-    """Keys are removed last, so that a renamed key is never missing."""
+    """List the changes. Keys are removed last, so a renamed key is never missing."""
     found, removals = Difference(), []
     for name in _names(wanted.keys, stored.keys, pruned.keys):
         key, value = stored.keys.get(name, StoredKey(name)), wanted.keys.get(name)
@@ -197,13 +209,14 @@ def _has_replaced_shares(
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # Every split of a release gives any version 0 %.
+        # A split that a release wrote gives ANY 0 %. Otherwise a person wrote this
+        # policy.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
             newer.policy
         )
-        # The file has followed a promotion, and the next release has begun.
+        # The file was updated to the promoted version, and then the next release began.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
     seen = [_shares(one.policy) for one in history]
@@ -216,15 +229,18 @@ def _may_precede(
     seen: list[dict[str, float]],
     release: str | None,
 ) -> bool:
-    """Judge by the oldest split, if the history has lost the first release's start."""
+    """Guess from the oldest split whether the file's shares preceded the release.
+
+    This is for a history that no longer reaches back to the start of the release.
+    """
     used, split = _shares(oldest), split_of(oldest)
     if split is None:
         return False
     # A promotion leaves the former versions in the split, at 0 %.
     if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
         return True
-    # A canary comes last, and the others keep their proportions. An earlier release
-    # shows by its rollback or promotion.
+    # In a split, the canary comes last, and the other versions keep their proportions.
+    # An earlier release can be recognized by its rollback or promotion in the history.
     canary = release if release in used else [*used][-1]
     others = _shares(oldest, without=canary)
     was_running = canary == release or others in seen or {canary: 100} in seen

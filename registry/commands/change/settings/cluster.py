@@ -1,4 +1,4 @@
-"""Reads and writes the settings of a cluster. Everything raises CommandFailed."""
+"""Reads and writes a cluster's settings. All functions can raise CommandFailed."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -36,12 +36,12 @@ from registry.wire.states import Expectations
 
 
 def access_at(urls: list[str]) -> Access:
-    """Return the rights of this command."""
+    """Return the permissions of this command's token."""
     return ask(urls, "GET", "/access", has="admin").read(Access)
 
 
 def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
-    """Return at least what is named or matches, with every acknowledged change."""
+    """Read the named and the matching settings (or more) with consistent reads."""
     stored = Stored({}, {}, {}, {})
     if named.expectations or named.policies or patterns.services:
         stored.policies, stored.records_applied = _policies(urls)
@@ -65,7 +65,7 @@ def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
 def _policies(
     urls: list[str], service: str | None = None
 ) -> tuple[dict[str, StoredPolicy], bool]:
-    """Also tell whether the cluster records applied routes."""
+    """Return the policies, and whether the cluster records applied routes."""
     try:
         answers = each_page(urls, "policies", service=service, consistent="true")
         pages = [answer.read(OwnPolicies) for answer in answers]
@@ -115,7 +115,10 @@ def steps(changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
 
 
 def write(urls: list[str], step: Sequence[Change]) -> None:
-    """Make the changes of one step, unless another client has been faster."""
+    """Write the changes of one step.
+
+    Fails if another client has changed the setting.
+    """
     match step[0]:
         case PolicyChange(name, before, after):
             _write_policy(urls, name, before, after.own)
@@ -125,7 +128,8 @@ def write(urls: list[str], step: Sequence[Change]) -> None:
             body = None if number is None else {"instances": number}
             ask(urls, "PUT" if body else "DELETE", path, body, has="instances")
         case KeyChange(after=value):
-            # Locking a key changes its index, too.
+            # Locking a key changes its index, so this also fails for a key that was
+            # locked since.
             send = keys.delete_batch if value is None else keys.write_batch
             if not send(urls, [_as_sent(c) for c in step if isinstance(c, KeyChange)]):
                 names = listed([one.name for one in step], MAX_NAMED)
@@ -161,7 +165,7 @@ def _as_sent(change: KeyChange) -> keys.StoredKey:
 
 
 def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -> None:
-    """A release changes its split at any time, which is no conflict."""
+    """Write a policy. Retry if only a release's split has changed meanwhile."""
     present, path = seen, path_of("services", name, "policy")
     for _ in range(MAX_TRIES):
         after = present.replaced_by(own)
@@ -182,7 +186,7 @@ def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -
             if not is_outdated(error):
                 raise
         present = _policies(urls, name)[0].get(name, StoredPolicy())
-        if present.own == own:  # An earlier try has worked, and its answer was lost.
+        if present.own == own:  # An earlier try worked, and its response was lost.
             return
     detail = f"the policy of {name} has changed since it was read"
     raise CommandFailed(detail, code=PolicyChanged.code)

@@ -85,7 +85,7 @@ def _check_rights(right: str, granted: list[str], patterns: Sequence[str]) -> No
 
 
 def _file_of(settings: FileSettings, *, as_json: bool) -> bytes:
-    """Raises CommandFailed unless `apply` would read the same settings from it."""
+    """Serialize the settings. Raises CommandFailed if `apply` would misread them."""
     _check_size(sum(map(len, settings.keys.values())))
     document = document_of(settings)
     content = (json_text(document) + "\n" if as_json else yaml_of(document)).encode()

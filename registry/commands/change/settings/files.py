@@ -1,4 +1,4 @@
-"""The files of settings. No message quotes the value of a key, which may be secret."""
+"""Reads and writes settings files. Errors never quote values, which may be secret."""
 
 import os
 from base64 import b64decode, b64encode
@@ -30,12 +30,12 @@ MAX_MISTAKES = 20
 
 @dataclass(slots=True)
 class FileSettings:
-    """What files say, by the name of the service or key."""
+    """The settings that were read from files, by the name of the service or key."""
 
     expectations: dict[str, int] = field(default_factory=dict)
     policies: dict[str, Policy] = field(default_factory=dict)
     keys: dict[str, bytes] = field(default_factory=dict)
-    # Files and folders that say nothing, such as a submodule that was not fetched.
+    # Files and folders without settings, such as a git submodule that was not fetched.
     empty: set[str] = field(default_factory=set)
 
 
@@ -51,7 +51,8 @@ def read_path(path: str, *, prunes: bool) -> FileSettings:
         if len(content) > MAX_BYTES:
             raise WrongSetting(f"{name} is larger than {MAX_BYTES >> 20} MiB")
         if prunes and not content.strip():
-            # A command that fails leaves such a file behind its `>`.
+            # A failed `command > file` leaves an empty file, which must not prune
+            # everything.
             raise WrongSetting(f"{name} is empty; --prune needs it filled or deleted")
         reader.add(name, content)
     if reader.mistakes:
@@ -84,7 +85,7 @@ class Reader:
         self.settings = FileSettings()
         self.mistakes: list[str] = []
         self.has_section = False
-        # The file that has each setting.
+        # For each setting, the file that defines it, to report duplicates.
         self._homes: dict[str, str] = {}
 
     def error(self) -> WrongSetting:
@@ -97,7 +98,7 @@ class Reader:
         )
 
     def add(self, name: str, content: bytes) -> None:
-        """Read one file. Its name tells the format; the default is YAML."""
+        """Read one file. Its extension selects the format; the default is YAML."""
         try:
             self._name, self._text = name, Text(name, content, ("routes", "split"))
             self._typed = self._text.as_typed()
@@ -124,11 +125,14 @@ class Reader:
         elif letters(section) == "keys":
             for key, given in self._entries(at, self._typed[number][section]):
                 self._add_key((*at, key), key, given)
-        else:  # It may be a line of a value that lacks its indentation.
+        else:  # This may be an unindented line of a secret value, so do not quote it.
             self._wrong(at, "this name is neither `services` nor `keys`")
 
     def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
-        """Repeated blocks of HCL are a list of objects."""
+        """Yield an object's entries.
+
+        Also accepts a list, as repeated HCL blocks give.
+        """
         for part in value if isinstance(value, list) else [value]:
             if isinstance(part, dict):
                 yield from part.items()
@@ -157,7 +161,8 @@ class Reader:
 
     def _add_key(self, at: Place, key: str, given: object) -> None:
         value = _bytes_of(given)
-        if given is None:  # Its name may be a value, as in `{db:secret}`.
+        # Do not quote the key's name: it may contain the value, as in `{db:secret}`.
+        if given is None:
             rule = 'use quotes (") if the value is empty, or has a # or a comma'
             self._wrong(at, f"a key has no value after `: `; {rule}")
         elif mistake := key_mistake(key) if key else "it is empty":
@@ -177,7 +182,8 @@ class Reader:
         self._homes[what] = self._name
 
     def _wrong(self, at: Place, cause: str) -> None:
-        # Finding a line takes long in a large file.
+        # Finding the line is slow in a large file, so skip it for mistakes that are not
+        # shown.
         line = self._text.line(at) if len(self.mistakes) < MAX_MISTAKES else 0
         self.mistakes.append(f"{self._name}: line {line}: {cause}")
 
@@ -193,7 +199,7 @@ def _bytes_of(given: object) -> bytes | None:
 
 
 def written(value: bytes) -> str | dict[str, str]:
-    """Return the value of a key as a file has it."""
+    """Convert a key's value to its form in a file: text, or else base64."""
     try:
         return value.decode()
     except UnicodeDecodeError:
@@ -216,7 +222,8 @@ class _Dumper(yaml.SafeDumper):
     def text(self, text: str) -> yaml.ScalarNode:
         style = "|" if "\n" in text else None
         if not text.replace("\n", "").isprintable():
-            style = '"'  # Only this style has escapes.
+            # Only YAML's double-quoted style can escape unprintable characters.
+            style = '"'
         return self.represent_scalar("tag:yaml.org,2002:str", text, style)
 
 

@@ -34,10 +34,12 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
         )
     if not has_certificate and any(xds.needs_certificate for xds in serving):
         raise CommandFailed("the replicas' xDS port needs --client-certificate")
-    # --url may be a load balancer or a tunnel, which need not pass xDS on.
+    # Use the advertised hosts: --url may be a load balancer or a tunnel that does not
+    # forward xDS.
     advertised = {one.node_id: one.http for _, one in state.views if one.http}
     addresses = set()
-    # The certificates may have only the name that clients use.
+    # Also accept the hosts of --url in the replicas' certificates, which may name only
+    # those.
     names = {urlsplit(url).hostname or "" for url in urls if url.startswith("https:")}
     for replica in state.replicas:
         host = urlsplit(advertised.get(replica.node_id, replica.url)).hostname
@@ -55,7 +57,10 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
 
 
 def check_rights(urls: list[str], services: list[str]) -> None:
-    """Raise CommandFailed if the token would get no routes. No services: all."""
+    """Raise CommandFailed if the token may not discover these services.
+
+    An empty list means all services.
+    """
     access = ask(urls, "GET", "/access", has="tokens").read(Access)
     if not access.tokens:
         return

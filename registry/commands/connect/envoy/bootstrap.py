@@ -1,11 +1,12 @@
-"""Builds Envoy's bootstrap file. Pure.
+"""Builds Envoy's bootstrap file from its settings.
 
 A gateway passes each call through two listeners in the same process:
 
     public listener: host and path -> internal listener: the service's own routes
 
-So the file alone decides what is exposed, the replicas alone decide how a service is
-called, and the token needs no other service. Envoy cannot nest route configurations.
+Two are needed because Envoy cannot nest route configurations. This way, only the file
+decides what is exposed, only the replicas decide how a service is called, and the token
+needs permissions only for the exposed services.
 """
 
 import ipaddress
@@ -41,15 +42,17 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.tls import CA_SECRET, TLS
 
-# No service has a slash in its name.
+# This cluster name cannot clash with a service, as no service's name has a slash.
 _REPLICAS = "registry/replicas"
 _SECRET = "certificate"
-# As in Envoy's image.
+# The path of the system's CA bundle in Envoy's container image.
 _SYSTEM_CA = {"filename": "/etc/ssl/certs/ca-certificates.crt"}
 _MAX_CONNECTIONS = 50_000
-# One regular expression lists the addresses of a service's https instances.
+# Lift RE2's size limit: one regular expression lists the addresses of all https
+# instances of a service, and can be long.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
-# Replicas of 0.5.0 never send this layer, and Envoy waits for it at its start.
+# Envoy waits for this layer at startup, but replicas of 0.5.0 never send it. So the
+# wait is short.
 _LEASE = {"name": EJECTION_LAYER, "rtds_config": ADS | {"initial_fetch_timeout": "1s"}}
 RUNTIME_LAYERS = [
     {"name": "registry", "static_layer": _RUNTIME},
@@ -65,9 +68,10 @@ _WINDOWS = {
     "initial_stream_window_size": 65_536,
     "initial_connection_window_size": 1_048_576,
 }
-# After Envoy's "Configuring Envoy as an edge proxy". Uploads have no total time limit.
+# Based on Envoy's guide "Configuring Envoy as an edge proxy". Uploads have no total
+# time limit.
 _EDGE: Document = {
-    # Also removes the x-envoy-* headers by which a client sets retries and time-outs.
+    # Also removes the x-envoy-* headers by which a client sets retries and timeouts.
     "use_remote_address": True,
     "normalize_path": True,
     "merge_slashes": True,
@@ -77,7 +81,7 @@ _EDGE: Document = {
     "request_headers_timeout": "10s",
     "stream_idle_timeout": "300s",
 }
-# Web frameworks believe these headers, so no stranger may set them.
+# Web frameworks trust these headers, so the gateway removes them from outside requests.
 _FORGEABLE = [
     "forwarded",
     *(f"x-forwarded-{name}" for name in ("host", "port", "prefix", "scheme", "ssl")),
@@ -86,18 +90,22 @@ _FORGEABLE = [
     "x-rewrite-url",
 ]
 _CLIENT_ADDRESS = {"x-forwarded-for": "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}
-# What gateway.lua has found. Envoy adds no header whose value is empty.
+# Headers for the routing keys that gateway.lua has extracted. Envoy leaves out a header
+# whose value is empty.
 _KEYS = {
     KEY_HEADER: "%DYNAMIC_METADATA(gateway:key)%",
     SPLIT_HEADER: "%DYNAMIC_METADATA(gateway:split)%",
 }
 _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%"}
-# Java's clients offer h2c or TLS, and Envoy would answer 403. RE2 has no negation.
+# Matches every Upgrade value except "websocket" (RE2 has no negation). These are
+# ignored: Java's clients offer an upgrade to h2c or TLS, which Envoy would refuse with
+# 403.
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
-# PASSES_HTTP2_KEY requires HTTP/1.1 on the inner hop. The exceptions are gRPC, and URLs
-# that are not ASCII, which Envoy takes only by HTTP/2.
+# Selects the calls that use HTTP/1.1 between the two listeners, as PASSES_HTTP2_KEY
+# requires. The exceptions are gRPC, and non-ASCII URLs, which Envoy accepts only over
+# HTTP/2.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -107,15 +115,16 @@ _BY_HTTP1 = [
     },
     {"name": ":path", "string_match": {"safe_regex": {"regex": "[ -~]*"}}},
 ]
-# The endings of internal clusters, and their calls.
+# Maps the name suffix of each internal cluster to the route match for its calls.
 _KINDS: dict[str, Document] = {"": {"headers": _BY_HTTP1}, "/http2": {}}
 _TRAILERS = {"enable_trailers": True}
-# Java's servers read /api/..;/admin as /admin.
+# Reject paths with "..;", as Java's servers read /api/..;/admin as /admin.
 _REFUSE_DOTS = {
     "match": {"safe_regex": {"regex": r"(?i).*/(\.|%2e){2}(;|%3b).*"}},
     "direct_response": {"status": 400},
 }
-# Until a replica has sent routes, Envoy's 404 would look like a service's answer.
+# Until a replica has sent routes, respond with 503: Envoy's default 404 would look like
+# a response of the service.
 _NO_ROUTES = {"filter": {"response_flag_filter": {"flags": ["NR"]}}, "status_code": 503}
 
 
@@ -164,7 +173,7 @@ def bootstrap(settings: EnvoySettings) -> Document:
 
 
 def secrets(certificate: KeyPair) -> Document:
-    """Return the SDS file. Envoy watches only the certificates in such a file."""
+    """Return the SDS file. Envoy reloads only certificates that such a file names."""
     pair = _files(certificate)
     return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=pair)]}
 
@@ -186,7 +195,9 @@ def _overload_manager(settings: EnvoySettings) -> Document:
             "triggers": [{"name": heap["name"], "threshold": {"value": fraction}}],
         }
         for action, fraction in _AT_HEAP_FRACTIONS.items()
-        if settings.routes  # Otherwise a large catalog alone could fill the heap.
+        # Only for a gateway. A sidecar loads the whole catalog, which alone could fill
+        # the heap.
+        if settings.routes
     ]
     return {"resource_monitors": [connections, heap], "actions": actions}
 
@@ -222,7 +233,8 @@ def _edge(settings: EnvoySettings) -> Document:
             *settings.removed_headers,
         ],
         "request_headers_to_add": _overwriting(_CLIENT_ADDRESS),
-        "most_specific_header_mutations_wins": True,  # A route's own are not removed.
+        # Keeps the headers that a route adds from being removed.
+        "most_specific_header_mutations_wins": True,
         "virtual_hosts": [
             {"name": host, "domains": [host], "routes": its}
             for host, its in by_host.items()
@@ -281,9 +293,10 @@ def _overwriting(headers: dict[str, str]) -> list[Document]:
 
 
 def _length_mover(*, is_edge: bool) -> Document:
-    """Return the filter that hides the length of bodies from the inner hop.
+    """Return the filter that hides Content-Length between the two listeners.
 
-    HTTP/1.1 has trailers only after a body without a length, but HTTP/2 may have both.
+    HTTP/1.1 allows trailers only if the body has no Content-Length, while HTTP/2 allows
+    both. So the header is renamed for that hop, and then restored.
     """
     hide = [
         {"remove": INNER_LENGTH_HEADER},
@@ -336,7 +349,8 @@ def _http(
         upgrade_configs=[{"upgrade_type": "websocket"}],
         http_protocol_options={
             "ignore_http_11_upgrade": [{"safe_regex": {"regex": _NOT_WEBSOCKET}}],
-            # nginx and HAProxy's checks use it by default, the latter without a Host.
+            # nginx and HAProxy's checks use HTTP/1.0 by default, the latter without a
+            # Host.
             "accept_http_10": True,
             "default_host_for_http_10": default_host,
             "allow_custom_methods": True,
@@ -368,12 +382,15 @@ def _internal_cluster(service: str, kind: str) -> Document:
     name = _internal_name(service)
     listener = {"address": {"envoy_internal_address": {"server_listener_name": name}}}
     limits = ("max_connections", "max_pending_requests", "max_requests")
-    # Envoy closes a connection after 250 cancelled calls. That must hit no other call.
+    # Envoy closes a connection after 250 cancelled calls. With one call per connection
+    # at a time, that affects no other call.
     http2 = {"http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS}}
     options = http_options(
         common_http_protocol_options={
             "max_requests_per_connection": 200,
-            "idle_timeout": "5s",  # Idle connections would prolong a lack of memory.
+            # Close idle connections soon, so that they do not prolong a memory
+            # shortage.
+            "idle_timeout": "5s",
         },
         explicit_http_config=http2 if kind else {"http_protocol_options": _TRAILERS},
     )
@@ -382,7 +399,7 @@ def _internal_cluster(service: str, kind: str) -> Document:
 
 
 def _replicas(settings: EnvoySettings) -> Document:
-    # Notices a replica whose machine is gone.
+    # HTTP/2 pings detect a replica whose machine has disappeared.
     pings = {"connection_keepalive": {"interval": "10s", "timeout": "5s"}}
     cluster = _cluster(_REPLICAS, list(map(_socket, settings.replicas.addresses))) | {
         "type": "STRICT_DNS",
@@ -390,7 +407,8 @@ def _replicas(settings: EnvoySettings) -> Document:
         "connect_timeout": "1s",
         **http_options(
             explicit_http_config={"http2_protocol_options": pings},
-            # A refused stream must not keep one of the replica's connections.
+            # Close the connection after a refused stream, so that it does not use up
+            # one of the replica's connections.
             common_http_protocol_options={"max_requests_per_connection": 1},
         ),
     }
@@ -424,7 +442,8 @@ def _certified(host: str) -> Document:
 
 
 def _grpc_service(settings: EnvoySettings) -> Document:
-    # The default authority is the cluster's name, but it must not have a slash.
+    # Set the :authority header. Its default is the cluster's name, whose slash is not
+    # allowed.
     target = {"cluster_name": _REPLICAS, "authority": "service-registry"}
     token = [{"key": "authorization", "value": settings.authorization}]
     metadata = token if settings.authorization else []

@@ -1,4 +1,4 @@
-"""Envoy's settings for --access-log, with the fields of the proxy's lines. Pure."""
+"""Builds Envoy's settings for --access-log, with the same fields as the proxy's log."""
 
 from registry.commands.connect.envoy.settings import EnvoySettings
 from registry.protocols.xds.resources import Document, extension
@@ -44,6 +44,6 @@ def call_log(settings: EnvoySettings, service: str | None) -> list[Document]:
 
 
 def refusal_log(settings: EnvoySettings) -> list[Document]:
-    """Return the logger of a gateway's calls that reach no service's listener."""
+    """Return the logger for calls that a gateway does not pass on to any service."""
     only = {"filter": {"extension_filter": _NOT_PASSED_ON}}
     return [logger | only for logger in call_log(settings, None)]

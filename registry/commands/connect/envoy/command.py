@@ -219,7 +219,7 @@ def _listen(text: str) -> Address:
 
 
 def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
-    """Only warn of wrong files, as Envoy may run on another machine."""
+    """Make a key pair. Bad files only cause a warning, as Envoy may run elsewhere."""
     if not files:
         return None
     for file, kind in zip(files, ("CERTIFICATE", "PRIVATE KEY"), strict=True):
@@ -232,5 +232,5 @@ def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
 
 
 def _absolute(file: str) -> str:
-    """Keep symbolic links, as a renewal changes their targets."""
+    """Do not resolve symbolic links, as a certificate renewal changes their targets."""
     return str(Path(file).absolute())

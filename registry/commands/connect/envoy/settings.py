@@ -1,4 +1,4 @@
-"""What a bootstrap file is made from."""
+"""The settings from which Envoy's bootstrap file is built."""
 
 import re
 from collections.abc import Iterable
@@ -26,7 +26,7 @@ class GatewayRoute(NamedTuple):
     host: str
     path: str
     service: str
-    # What the service gets in place of ``path``.
+    # The prefix that replaces ``path`` in the request to the service.
     new_path: str
     # The source of the routing key, if any: "address", "cookie" or "cookie:NAME".
     key: str
@@ -34,7 +34,7 @@ class GatewayRoute(NamedTuple):
 
 class Replicas(NamedTuple):
     addresses: list[Address]
-    # A replica's certificate must have one of these hosts. Empty: no TLS.
+    # A replica's certificate must name one of these hosts. An empty list turns TLS off.
     tls_names: list[str]
 
 
@@ -49,18 +49,20 @@ class EnvoySettings:
     zone: str
     listen: Address
     admin_port: int | None
-    # Empty: all services, by their names as the Host.
+    # A gateway's routes. Without any, Envoy offers all services, selected by the Host
+    # header.
     routes: list[GatewayRoute]
     trusted_proxies: int
     removed_headers: tuple[str, ...]
     max_memory_mb: int
-    # A path on Envoy's machine, or "-" for its stdout. Empty: no access log.
+    # A path on Envoy's machine, "-" for its stdout, or empty for no access log.
     access_log: str
     certificate: KeyPair | None
     sds_file: str | None
     replicas: Replicas
     authorization: str = field(repr=False)
-    # Empty: the system's authorities.
+    # CA certificates for the replicas and for instances. If empty, the system's are
+    # used.
     ca_pem: str
     instance_ca_pem: str
     client_certificate: KeyPair | None

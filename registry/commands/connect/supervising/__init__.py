@@ -1,1 +1,1 @@
-"""Runs a program for `registry run` and `registry lock`, and ends it in time."""
+"""Supervises the child program of `registry run` and `registry lock`."""

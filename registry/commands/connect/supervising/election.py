@@ -1,4 +1,4 @@
-"""Stands for election on behalf of a program, and tells it its role.
+"""Runs the leader election on behalf of a program, and writes its role file.
 
     follower --granted--> leader --lost--> follower --expiry passed: released--> ...
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from registry.client.locking.contender import Contender
     from registry.client.locking.locks import Locks
 
-# With less, an expiry in whole seconds could pass between two renewals.
+# With a shorter TTL, the expiry (rounded down to seconds) could pass between renewals.
 MIN_TTL_S = 5.0
 # The pause after a refusal, or after a write of the role file has failed.
 RETRY_S = 5.0
-# How long the processes that a program leaves behind have between SIGTERM and SIGKILL.
+# The time from SIGTERM to SIGKILL for processes that a program leaves behind.
 LEFTOVERS_S = 2.0
 
 
@@ -58,16 +58,16 @@ class Election:
         self._program = program
         self._terms = terms
         self._contender: Contender | None = None
-        # The last grant of which the program was told.
+        # The lock with which the program last became the leader.
         self._lock: Lock | None = None
         self._lost = asyncio.Event()
         self._is_leader = False
-        # The last expiry that was written, by ``now_s``.
+        # The expiry that was last written to the role file, on the clock of ``now_s``.
         self._expires_s = 0.0
         self._last_problem = ""
 
     async def run(self, locks: Locks, me: Registered) -> None:
-        """Stand until the program ends; then hand over."""
+        """Take part in the election until the program ends, then release the lead."""
         standing = asyncio.create_task(self._stand(locks, me))
         either: list[asyncio.Future[Any]] = [standing, self._program.ended]
         try:
@@ -88,7 +88,7 @@ class Election:
             standing.result()
 
     async def end_program(self) -> None:
-        """End the processes that the program has left."""
+        """End any processes that the program has left running."""
         self._program.terminate()
         await self._program.end(within_s=LEFTOVERS_S)
 
@@ -123,20 +123,24 @@ class Election:
         self._lock, self._last_problem = lock, ""
         tell(f"this instance leads {self._name}, with the fence {lock.fence}")
         await self._lost.wait()
-        # An instance that stops in order leaves the list first, and gets SIGTERM later.
+        # In a graceful shutdown, the instance is unlisted first and gets SIGTERM later.
+        # Losing the lead is expected then.
         is_leaving = DEPARTURES.holds_signal or self._has_got_sigterm()
         if not self._terms.stops_at_loss:
             if not is_leaving:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
-        if is_leaving:  # A long drain must not take the time between the two signals.
+        # Wait for the drain only until the expiry, so that the program still has its
+        # time between SIGTERM and SIGKILL.
+        if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())
         if not (is_leaving and self._has_got_sigterm()):
             self.has_stopped_it = True
             self._program.terminate()
             tell(f"{why_lost(lock)}; stopping {self._program.command[0]}")
         await self._program.end()
-        await asyncio.Future()  # ``run`` hands over.
+        # Wait until ``run`` cancels this task and releases the lead.
+        await asyncio.Future()
 
     def _has_got_sigterm(self) -> bool:
         return signal.SIGTERM in self._program.received
@@ -165,7 +169,8 @@ class Election:
 
     def _step_down(self) -> None:
         if self._is_leader:
-            with suppress(OSError):  # The expiry in the file ends the lead.
+            # If the write fails, the expiry in the file still ends the lead.
+            with suppress(OSError):
                 self._terms.file.write_follower()
             self._become(is_leader=False)
 

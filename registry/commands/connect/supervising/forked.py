@@ -18,12 +18,18 @@ import click
 
 
 def can_fork() -> bool:
-    """False if a thread could hold a lock. On macOS, system libraries may have one."""
+    """True if a fork is safe, because no other thread can hold a lock.
+
+    On macOS, system libraries may run threads of their own.
+    """
     return sys.platform == "linux" and threading.active_count() == 1
 
 
 class Forked:
-    """Like ``subprocess.Popen`` in a new session. No event loop may run yet."""
+    """A fork with the API of ``subprocess.Popen``. Create it before any event loop.
+
+    The child runs in a new session.
+    """
 
     def __init__(
         self,
@@ -37,7 +43,8 @@ class Forked:
     ) -> None:
         for stream in filter(None, (sys.stdout, sys.stderr)):
             stream.flush()
-        gc.freeze()  # Otherwise each collector would copy the shared pages.
+        # Otherwise garbage collection in either process would copy the shared pages.
+        gc.freeze()
         self._pid = os.fork()
         if self._pid == 0:
             try:
@@ -51,19 +58,22 @@ class Forked:
                 os._exit(1)
 
     def kill(self) -> None:
-        """Send SIGKILL, unless the process was collected, and its id is free."""
+        """Send SIGKILL, unless the process was reaped and its pid may be reused."""
         with suppress(ChildProcessError):
             if not os.waitpid(self._pid, os.WNOHANG)[0]:
                 os.kill(self._pid, signal.SIGKILL)
 
     def wait(self) -> None:
-        """Wait for its end."""
+        """Wait until the process exits."""
         with suppress(ChildProcessError):
             os.waitpid(self._pid, 0)
 
 
 def _keep_only(stdin: int, has_stdout: bool, kept: Sequence[int]) -> None:
-    """Replace other descriptors, as their objects may still close these numbers."""
+    """Point all other descriptors to /dev/null.
+
+    They are not closed, because inherited objects may close these numbers later.
+    """
     os.dup2(stdin, 0)
     opened = [int(name) for name in os.listdir("/proc/self/fd")]
     null = os.open(os.devnull, os.O_RDWR)

@@ -7,8 +7,9 @@ The program has a process group of its own, so that signals reach its children. 
 a terminal it has a session of its own, too. A watchdog sends the SIGKILL if this
 process is killed, stopped or hung. If both are killed, ``tripwires`` send it.
 
-Ctrl-Z is refused, as a stopped supervisor renews nothing. The program gets the terminal
-when it asks for it, which stops it with SIGTTIN or SIGTTOU.
+Ctrl-Z is refused, as a stopped supervisor cannot renew the lock. When the program uses
+the terminal, the kernel stops it with SIGTTIN or SIGTTOU. We then give it the terminal,
+and let it continue.
 """
 
 import asyncio
@@ -45,7 +46,7 @@ from registry.commands.connect.supervising.watchdog import (
 from registry.commands.failures import CommandFailed
 from registry.support.wording.visible import visible
 
-# The exit code after the loss of a lock. The code before it means "the lock is held".
+# The exit code after the loss of a lock. 75 means "the lock is held".
 LOST = 76
 KILL_SHARE = 5 / 6
 # How long processes may take to end after SIGKILL: the rest of the longest TTL.
@@ -60,7 +61,7 @@ _PR_SET_PDEATHSIG = 1
 
 
 def why_lost(lock: Lock) -> str:
-    """Return the sentence about a loss; empty while the lock is held."""
+    """Return the message that explains a lost lock, or "" while it is held."""
     try:
         lock.check()
     except LockLost as error:
@@ -69,16 +70,16 @@ def why_lost(lock: Lock) -> str:
 
 
 def _is_not_about_a_loss(record: logging.LogRecord) -> bool:
-    """The commands report a loss themselves, with what they do about it."""
+    """Drop the library's log of a lost lock, as the commands print their own."""
     return not record.getMessage().startswith("The work must stop")
 
 
 class GuardedProgram(Program):
-    """No process of the program outlives the ``async with`` block.
+    """A program none of whose processes outlives the ``async with`` block.
 
     - ``interrupted``: a signal has asked this process to end. See ``catch_signals``.
     - ``has_kept_ctrl_c``: Ctrl-C has ended the program, and has not reached our group.
-    - ``has_survivors``: SIGKILL has not ended it, so its lock must not be released.
+    - ``has_survivors``: a process survived SIGKILL, so the lock must not be released.
     """
 
     def __init__(
@@ -131,7 +132,7 @@ class GuardedProgram(Program):
                 signal.signal(number, self._on_signal)
 
     def start(self, environ: Mapping[str, str]) -> bool:
-        """See Program."""
+        """Start the program, and set up job control and the tripwires."""
         if not super().start(environ):
             self._forget_group()
             return False
@@ -144,14 +145,17 @@ class GuardedProgram(Program):
         return True
 
     def lend_terminal(self) -> bool:
-        """Put the program into the foreground; False if we are not there ourselves."""
+        """Put the program into the foreground. False if we are in the background."""
         if self._group and self._terminal and self._terminal.lend(self._group):
             self._send_to_all(signal.SIGCONT)
             return True
         return False
 
     def bind_to(self, lock: Lock) -> None:
-        """Have the program killed before the lock passes on; call at each renewal."""
+        """Set the deadline to kill the program before the lock expires.
+
+        Call this at each renewal.
+        """
         self._kill_at_s = now_s() + lock.ttl_s * KILL_SHARE - lock.age_s
         self._tell_watchdog(f"until {self._kill_at_s}")
 
@@ -164,15 +168,15 @@ class GuardedProgram(Program):
             pause_s = min(LOOK_S, pause_s * 2)
 
     def has_processes(self) -> bool:
-        """Tell if any process of the program is left."""
+        """True if any process of the program is left."""
         if self._group and self.ended.done() and not groups_of(self._group):
-            # A process that was forked while we looked must not survive.
+            # Kill anything that was forked during the scan, and so was missed.
             self._send_to_all(signal.SIGKILL)
             self._forget_group()
         return bool(self._group)
 
     def processes(self) -> list[str]:
-        """Describe what is left of the program. Arguments could hold secrets."""
+        """List the remaining processes, without arguments, which could hold secrets."""
         names = names_of(self._group) if self._group else {}
         found = [f"{visible(name)} (pid {pid})" for pid, name in names.items()]
         return found or [f"the process group {self._group}"]
@@ -184,7 +188,10 @@ class GuardedProgram(Program):
             self._send_to_all(signal.SIGTERM, signal.SIGCONT)
 
     async def end(self, *, within_s: float = math.inf) -> None:
-        """Wait for the program's end, and kill it after this time or for its lock."""
+        """Wait for the program to end.
+
+        Kill it after ``within_s``, or at its deadline.
+        """
         if await self._is_gone_within(min(within_s, self._kill_at_s - now_s())):
             return
         self._send_to_all(signal.SIGKILL)
@@ -205,13 +212,14 @@ class GuardedProgram(Program):
 
     def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
         die_with_parent = _parent_death_signal()
-        # Its group has no id yet. If the start fails, ``_forget_group`` removes it.
+        # The group has no id yet, so use 0. If the start fails, ``_forget_group``
+        # removes it.
         wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
             # This runs in the child, so the watchdog knows the pid before the program
-            # starts. Python has restored SIGPIPE here, and a watchdog may just have
-            # ended.
+            # starts. Ignore SIGPIPE for the write: Python has restored its default
+            # action here, and the watchdog may just have exited.
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -237,7 +245,7 @@ class GuardedProgram(Program):
             self._loop.call_later(pause_s, self._wire_groups, next_s)
 
     def _forget_group(self) -> None:
-        """The system may give the group's id to another process."""
+        """Stop using the group's id, as the system may give it to another process."""
         self._group = 0
         self._tell_watchdog("program 0")
         follow_groups(self._wires, set())
@@ -258,7 +266,8 @@ class GuardedProgram(Program):
     def _forward(self, number: int) -> None:
         if number not in self._to_all:
             self.send(number)
-        elif number in ENDING_SIGNALS:  # A stopped process would not notice them.
+        # Also send SIGCONT, as a stopped process would not handle the signal.
+        elif number in ENDING_SIGNALS:
             self._send_to_all(number, signal.SIGCONT)
         else:
             self._send_to_all(number)
@@ -287,14 +296,15 @@ class GuardedProgram(Program):
             self._lend_terminal_later()
 
     def _lend_terminal_later(self) -> None:
-        """A shell sends no signal when it puts a running job into the foreground."""
+        """Poll for the terminal, as `fg` sends no signal to a job that is running."""
         if not self.ended.done() and not self.lend_terminal():
             self._loop.call_later(LOOK_S, self._lend_terminal_later)
 
     def _leave_foreground(self, group: int, status: int) -> None:
         if self._terminal is not None and self._terminal.was_lent:
             self._terminal.take_back(group)
-            # Ctrl-C has reached only the program, which has not crashed.
+            # Ctrl-C went only to the program. Record it, so the exit does not count as
+            # a crash.
             by_ctrl_c = exit_code(os.waitstatus_to_exitcode(status)) == _BY_CTRL_C
             if by_ctrl_c and signal.SIGINT not in self.received:
                 self.received.add(signal.SIGINT)
@@ -307,7 +317,7 @@ class GuardedProgram(Program):
     # -- the watchdog
 
     def _start_watchdog(self) -> None:
-        """Raises OSError."""
+        """Start the watchdog, and wait until it is ready. Raises OSError."""
         arguments = (str(self._group), str(self._kill_at_s), *self._folders)
         process = subprocess.Popen(
             [sys.executable, "-I", "-S", watchdog.__file__, *arguments],

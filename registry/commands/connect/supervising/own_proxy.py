@@ -7,7 +7,7 @@ The first proxy is a fork, which saves memory. Later ones are new processes, as 
 has threads by then.
 
 The proxy's stdin is a socket to `run`, the *link*. The proxy writes one byte to it when
-it has its ports. Each process knows by the link's end that the other one has ended.
+it is listening. When the link closes, each process knows that the other has exited.
 """
 
 import asyncio
@@ -50,13 +50,13 @@ def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
     if any(name.lower() in ("http_proxy", "all_proxy") for name in environ):
         for name in ("no_proxy", "NO_PROXY"):
             hosts = environ.get(name) or environ.get(name.swapcase(), "")
-            # A star means all hosts only if it stands alone.
+            # A star means "all hosts" only if it is the whole value.
             settings[name] = "*" if hosts == "*" else f"{hosts},127.0.0.1".lstrip(",")
     return settings
 
 
 class OwnProxy:
-    """Create it before the event loop; ``async with`` then keeps a proxy running."""
+    """Keeps a proxy running inside ``async with``. Create it before the event loop."""
 
     def __init__(
         self, urls: Sequence[str], zone: str, environ: Mapping[str, str]
@@ -68,7 +68,8 @@ class OwnProxy:
             self._options.append(f"--zone={zone}")
         if ca_file := file_options.given(authorities.CA_SETTING):
             self._options += [CA_OPTION, ca_file]
-        # Otherwise a socket could get the number of a closed stdin or stdout.
+        # Fill descriptors 0 to 2 if they are closed, so that no socket gets one of
+        # those numbers.
         while (descriptor := os.open(os.devnull, os.O_RDWR)) <= _STDERR:
             pass
         os.close(descriptor)
@@ -80,7 +81,7 @@ class OwnProxy:
             raise CommandFailed(_NOT_STARTED) from None
 
     async def __aenter__(self) -> str:
-        """Return the proxy's URL, once it has its ports. Raises CommandFailed."""
+        """Return the proxy's URL, once it is listening. Raises CommandFailed."""
         started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._keeping = keeping = asyncio.create_task(self._keep_running(started))
         try:
@@ -132,7 +133,8 @@ class OwnProxy:
                 raise
 
     def _fork(self, arguments: list[str], link: int, kept: list[int]) -> Forked:
-        import_modules()  # After the fork, imports would copy shared pages.
+        # Import before the fork, so that both processes share the modules' memory.
+        import_modules()
         return Forked(
             proxy,
             arguments,
@@ -150,14 +152,15 @@ class OwnProxy:
             stdin=link,
             stdout=None if has_stdout else subprocess.DEVNULL,
             pass_fds=kept,
-            start_new_session=True,  # Signals of the terminal are for the program.
+            # Keep the terminal's signals, such as Ctrl-C, away from the proxy.
+            start_new_session=True,
         )
 
 
 async def _follow(
     process: _Process, link: socket.socket, started: asyncio.Future[None]
 ) -> None:
-    """Wait until a proxy ends. Cancelling this ends it."""
+    """Wait until a proxy exits. Cancelling this coroutine stops the proxy."""
     loop = asyncio.get_running_loop()
     with link:
         link.setblocking(False)
@@ -166,7 +169,7 @@ async def _follow(
                 if not started.done():
                     started.set_result(None)
         finally:
-            with suppress(OSError):  # TimeoutError is one, too.
+            with suppress(OSError):  # OSError includes TimeoutError.
                 link.shutdown(socket.SHUT_WR)
                 async with asyncio.timeout(END_S):
                     while await loop.sock_recv(link, 1):

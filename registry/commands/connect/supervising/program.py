@@ -1,4 +1,4 @@
-"""Starts a program, passes signals on to it, and tells how it has ended."""
+"""Starts a program, forwards signals to it, and reports how it exited."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ FORWARDED_SIGNALS = (
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 # After one of these signals, the program's exit counts as orderly, whatever its code.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-# Exit codes, as shells have them.
+# The exit codes that shells use for these cases.
 NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 
 
@@ -34,9 +34,9 @@ def tell(text: str) -> None:
 
 
 class Program:
-    """A child in our own process group. A process may have only one at a time.
+    """A child process in our own process group. Only one may exist at a time.
 
-    - ``ended``: its exit code, or minus the signal that has ended it.
+    - ``ended``: its exit code, or -N if signal N has ended it.
     - ``received``: the signals that were passed on to it.
     """
 
@@ -48,7 +48,7 @@ class Program:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self, environ: Mapping[str, str]) -> bool:
-        """If the program cannot be run, say why, and end like a shell."""
+        """Start the program. On failure, print why and set a shell's exit code."""
         # Set this before the start: while SIGCHLD is ignored, exit codes are discarded.
         self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         try:
@@ -59,7 +59,8 @@ class Program:
             tell(f"{self.command[0]}: {reason}")
             self.ended.set_result(NOT_FOUND if is_missing else NOT_EXECUTABLE)
             return False
-        # Set these after the start, so that the program inherits what `nohup` ignores.
+        # Install the handlers after the start, so that the program inherits ignored
+        # signals, as under `nohup`.
         for number in FORWARDED_SIGNALS:
             signal.signal(number, self._on_signal)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
@@ -85,7 +86,7 @@ class Program:
             self.send(number)
 
     def _collect(self) -> None:
-        """Collect all children that have ended: process 1 also inherits orphans."""
+        """Reap all exited children. As PID 1, this process also inherits orphans."""
         with suppress(ChildProcessError):
             while (found := os.waitpid(-1, os.WNOHANG | os.WUNTRACED))[0]:
                 self._on_child(*found)

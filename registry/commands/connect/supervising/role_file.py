@@ -30,7 +30,10 @@ class RoleFile:
         self._write(f"leader {fence} {int(expires_at_s)}\n")
 
     def write_follower(self) -> None:
-        """If that fails, as on a full disk, remove the file where that is possible."""
+        """Write the follower role.
+
+        If that fails (full disk), try to remove the file.
+        """
         try:
             self._write("follower 0 0\n")
         except OSError:
@@ -53,7 +56,7 @@ class RoleFile:
 
 @contextmanager
 def role_file(given: Path | None) -> Iterator[RoleFile]:
-    """Make the file of a follower; by default a temporary one. Raises WrongSetting."""
+    """Create the role file, by default a temporary one. Raises WrongSetting."""
     with ExitStack() as stack:
         try:
             if given is None:
@@ -61,13 +64,14 @@ def role_file(given: Path | None) -> Iterator[RoleFile]:
                     prefix="registry-", ignore_cleanup_errors=True
                 )
                 path = Path(stack.enter_context(folder), "role")
-                # systemd-tmpfiles removes old files, but not from a locked folder.
+                # Lock the folder, so that systemd-tmpfiles does not clean it up.
                 claim = os.open(path.parent, os.O_RDONLY)
             else:
                 path = given.absolute()
                 if path.is_symlink() or (path.exists() and not path.is_file()):
                     raise WrongSetting(f"--role-file {given} must be a regular file")
-                # Two programs with one file would both take themselves for the leader.
+                # Lock the file: two programs that share it would both believe that they
+                # lead.
                 flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
                 claim = os.open(f"{path}.lock", flags, 0o600)
             stack.callback(os.close, claim)

@@ -7,7 +7,7 @@ from registry.commands.connect.supervising.watchdog import groups_of
 
 
 class Terminal:
-    """The controlling terminal. Its user must ignore SIGTTOU."""
+    """The controlling terminal. A process that uses this must ignore SIGTTOU."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -15,7 +15,7 @@ class Terminal:
 
     @classmethod
     def find(cls) -> Terminal | None:
-        """Return None under cron or a service manager."""
+        """Open the terminal. None if there is none, as under cron or systemd."""
         try:
             return cls(os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK))
         except OSError:

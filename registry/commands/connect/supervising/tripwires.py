@@ -1,4 +1,4 @@
-"""Has Linux kill process groups when this process ends, even without a watchdog.
+"""Makes Linux kill process groups when this process ends, even without a watchdog.
 
 When one end of a pipe closes, the kernel signals the owner of the other end. This
 process holds both ends, a process group owns both, and the signal is SIGKILL. So the
@@ -12,20 +12,20 @@ import signal
 import sys
 from contextlib import suppress
 
-# The most groups with a tripwire, as each takes two file descriptors. The watchdog
-# kills further groups, too.
+# The maximum number of tripwires, as each takes two file descriptors. Only the watchdog
+# covers any further groups.
 MAX_GROUPS = 100
 
 
 class Tripwire:
-    """Kills one process group. It has no effect on other systems."""
+    """Kills one process group when this process ends. It works only on Linux."""
 
     def __init__(self) -> None:
-        """Raises OSError."""
+        """Open the pipe. Raises OSError."""
         self._ends = os.pipe()
 
     def arm(self, group: int) -> None:
-        """A forked child may call this, too, as it shares the open files."""
+        """Aim the SIGKILL at this group. A forked child may call this, too."""
         if sys.platform == "linux":
             for end in self._ends:
                 with suppress(OSError):  # The group may have ended.

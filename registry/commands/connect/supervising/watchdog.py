@@ -21,13 +21,14 @@ import sys
 import time
 from contextlib import suppress
 
-# How often the watchdog reads the clock, as ``select``'s timer stops in a suspend.
+# How often the watchdog reads the clock. One long ``select`` would not do, as its timer
+# stops while the machine is suspended.
 LOOK_S = 0.1
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def now_s() -> float:
-    """Return a time that all processes share, and that passes in a suspend, too."""
+    """Read a clock that all processes share, and that also runs during a suspend."""
     return time.clock_gettime(_CLOCK)
 
 
@@ -35,7 +36,7 @@ def groups_of(pid: int) -> set[int]:
     """Return the process groups of a program that still have a living process.
 
     These are its own group, and on Linux the others in its session: `timeout` and some
-    shells make new ones. Zombies do not count, as not every process 1 collects them.
+    shells make new ones. Zombies do not count, as not every PID 1 reaps them.
     """
     living, dead = set[int](), set[int]()
     for _, _, group, is_alive in _members(pid):
@@ -46,7 +47,7 @@ def groups_of(pid: int) -> set[int]:
 
 
 def names_of(pid: int) -> dict[int, str]:
-    """Return the name of each living process of a program; only Linux shows them."""
+    """Return the name of each living process of a program. Empty except on Linux."""
     return {one: name for one, name, _, is_alive in _members(pid) if is_alive}
 
 
@@ -62,7 +63,8 @@ def _members(pid: int) -> list[tuple[int, str, int, bool]]:
     found = []
     for one in _processes():
         with suppress(OSError, IndexError):
-            # These calls cost far less than reading the file of every process.
+            # Filter with these calls first, as reading /proc/PID/stat of every process
+            # is slow.
             if pid not in (os.getpgid(one), os.getsid(one)):
                 continue
             with open(f"/proc/{one}/stat", "rb") as file:
@@ -117,7 +119,8 @@ def _watch(pid: int, until_s: float) -> None:
 
 
 def _main() -> None:
-    # A service manager may send these to all processes of a service.
+    # Ignore these signals, as a service manager may send them to all processes of a
+    # unit.
     for name in ("TERM", "INT", "HUP", "QUIT", "USR1", "USR2"):
         signal.signal(signal.Signals[f"SIG{name}"], signal.SIG_IGN)
     with suppress(OSError):  # The supervisor may have ended already.

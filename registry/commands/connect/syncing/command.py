@@ -128,7 +128,8 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
     answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
     if answer.refusal.code == NotFound.code:
-        # An older replica would suggest the path that removes the whole sync.
+        # Hide an older replica's 404, whose hint names the path that removes the whole
+        # sync.
         raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
     if answer.status == NotFound.status:
         raise CommandFailed(answer.problem(), answer.document())

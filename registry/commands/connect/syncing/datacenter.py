@@ -20,7 +20,7 @@ from registry.support.names.remote_names import (
 )
 from registry.sync.errors import UnusableSetting
 
-# The patterns of --service stand in each URL, which may have 8 KiB.
+# The patterns of --service are sent in each URL, which is limited to 8 KiB.
 MAX_SERVICES_CHARS = 4_096
 
 
@@ -91,7 +91,7 @@ def datacenter(
     Example:
       registry sync datacenter west --from https://west-a:8100 --failover
     """
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.sync.datacenter.replicas import Replicas
     from registry.sync.datacenter.source import GRACE_S, DatacenterSource
 

@@ -45,7 +45,7 @@ def docker(
       registry sync docker --dry-run
       registry sync docker --host 10.0.0.7
     """
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.sync.docker.engine import Address
     from registry.sync.docker.labels import HOST_RULE, callable_host
     from registry.sync.docker.source import DockerSource

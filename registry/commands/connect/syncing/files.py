@@ -39,7 +39,7 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
       registry sync files services/ --once --name databases
       registry sync files /etc/consul.d --host 10.0.0.7
     """
-    # Imported here, as they bring the server's parsers.
+    # Imported here, as they load the server's parsers.
     from registry.http.reading.hosts import is_host
     from registry.sync.files.source import FileSource
 

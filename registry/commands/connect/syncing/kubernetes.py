@@ -78,7 +78,7 @@ def kubernetes(
       registry sync kubernetes --cluster prod --namespace shop --dry-run
       registry sync kubernetes --cluster prod --all-namespaces
     """
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     from registry.support.kubernetes.pod import Pod
     from registry.sync.kubernetes.api import Api, ApiError
     from registry.sync.kubernetes.source import KubernetesSource
@@ -116,7 +116,7 @@ def _namespaces(given: tuple[str, ...], option: str) -> list[str]:
 
 
 def checked_namespace(name: str, option: str) -> str:
-    """Return the namespace that an option gives. Raises WrongSetting."""
+    """Validate a namespace from an option. Raises WrongSetting."""
     if not _NAMESPACE.fullmatch(name):
         raise WrongSetting(
             f"{option} {name!r} must be the name of a namespace: a-z, digits and -"

@@ -23,7 +23,10 @@ _FIELDS = ("service_id", "origin", "digest", "service_name", "host", "port")
 async def apply_once(
     source: Source, target: TargetRegistry, *, is_dry_run: bool, output: str
 ) -> None:
-    """Make copies that never expire, or only show them. Raises CommandFailed."""
+    """Sync once, with copies that never expire, or show the changes of a dry run.
+
+    Raises CommandFailed.
+    """
     changes: list[Change] = []
     reconciler = Reconciler(
         source, target, changes.append, ttl_s=0.0, is_dry_run=is_dry_run

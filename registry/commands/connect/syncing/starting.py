@@ -59,7 +59,7 @@ def sync_options[F: Callable[..., object]](
 
 
 def checked_name(name: str, option: str) -> str:
-    """Return the name of a sync that an option gives. Raises WrongSetting."""
+    """Validate a sync's name from an option. Raises WrongSetting."""
     if not re.fullmatch(limits.SERVICE_ID_PATTERN, name):
         raise WrongSetting(f"{option} {name!r} {limits.SERVICE_ID_RULE}")
     return name
@@ -76,7 +76,7 @@ def start(
     once: bool = False,
 ) -> None:
     """Run the sync of a source. Raises CommandFailed."""
-    # Imported here, as they bring aiohttp, which other commands do not need.
+    # Imported here, as they load aiohttp, which other commands do not need.
     import uvloop
 
     from registry.commands.connect.syncing.once import apply_once
@@ -107,7 +107,7 @@ def start(
 
 
 def _address(listen: str) -> tuple[str, int]:
-    """An empty host stands for all addresses."""
+    """Parse --listen. An empty host means all addresses."""
     host, _, port = listen.rpartition(":")
     if not (port.isdecimal() and limits.MIN_PORT <= int(port) <= limits.MAX_PORT):
         raise WrongSetting(f"--listen {listen!r} must be HOST:PORT or :PORT")

@@ -1,3 +1,1 @@
-"""What `registry doctor` finds: a module for each subject, with a function for each
-check.
-"""
+"""The checks of `registry doctor`: one module per subject, one function per check."""

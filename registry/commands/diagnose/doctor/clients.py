@@ -1,4 +1,4 @@
-"""What clients keep doing wrong, such as sending a token that has ended."""
+"""Checks for repeated mistakes of clients, such as sending an expired token."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -18,11 +18,11 @@ REUSED_ADDRESS = "reused_address"
 
 
 def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Ask each replica what it has counted; ``named`` are the user's addresses."""
+    """Report the client errors that replicas have counted. ``named`` is --url."""
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/refusals?limit=1", token)
     troubles: list[ClientTrouble] = []
-    # One instance stands for all instances of its service that have the same mistake.
+    # Keep one example instance for each service and mistake.
     ignored: dict[tuple[str, str], str] = {}
     reused: set[str] = set()
     for answer in answers.values():

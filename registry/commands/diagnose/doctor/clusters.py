@@ -1,4 +1,4 @@
-"""Data directories of different clusters, or with different histories of one."""
+"""Checks for replicas whose data is from another cluster, or has diverged."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator
@@ -20,7 +20,7 @@ _POD_URL = re.compile(
 
 
 def clusters(state: ClusterState) -> Iterator[Finding]:
-    """Data of several clusters."""
+    """Report replicas whose data belongs to different clusters."""
     conflicts, users = conflicts_of(state), in_use(state)
     for keep, *emptied in _copies(state, conflicts):
         yield _restored_apart(state, keep, emptied)
@@ -64,7 +64,7 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
 
 
 def _members_alone(state: ClusterState) -> Iterator[Finding]:
-    """Members of a working cluster that were started without their peers."""
+    """Report members of a working cluster that were started without their peers."""
     for one in (status for status in state.statuses if len(status.members) == 1):
         others = sorted(
             status.node_id
@@ -80,13 +80,14 @@ def _members_alone(state: ClusterState) -> Iterator[Finding]:
 
 
 def histories(state: ClusterState) -> Iterator[Finding]:
-    """Replicas with another history that did not tell us so themselves.
+    """Report replicas with a diverged log that we could not ask directly.
 
-    Only the side without a leader complains in ``degraded``. The leader's side refuses
-    such a replica before learning its address, so we can ask it only if --url names it.
+    Only the side without a leader reports this in ``degraded``. The leader's side
+    refuses such a replica before learning its address, so we can ask it only if --url
+    names it.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
-        return  # See `complaints`.
+        return  # `complaints` reports this case.
     asked = {status.node_id for status in state.statuses}
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
@@ -118,8 +119,8 @@ def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
 def in_use(state: ClusterState) -> set[str]:
     """Return the replicas of the cluster that has a leader.
 
-    Only their data is surely in use. Without a leader, the replica with the only copy
-    of the catalog may be the one that the others refuse.
+    Only their data is certainly in use. Without a leader, the replica that the others
+    refuse may hold the only copy of the catalog.
     """
     led = {
         status.cluster_id
@@ -129,7 +130,7 @@ def in_use(state: ClusterState) -> set[str]:
     return {s.node_id for s in state.statuses if {s.cluster_id} == led}
 
 
-# -- a snapshot that was restored on several machines began a cluster on each
+# -- restoring a snapshot on several machines starts a separate cluster on each
 
 
 def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]]:
@@ -174,7 +175,7 @@ def _is_just_restored(state: ClusterState, node_id: str) -> bool:
 
 
 def _restored_beside(node_id: str, running: list[str]) -> Finding:
-    """Let the operator choose a side: the running cluster may have begun empty."""
+    """Let the operator choose a side: the running cluster may have started empty."""
     others = in_words(running)
     text = f"a state was restored on {node_id}, but another cluster runs on {others}"
     text = f"{text}, and refuses it"

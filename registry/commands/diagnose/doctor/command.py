@@ -45,7 +45,7 @@ from registry.support.wording.enumerations import in_words
 from registry.wire.findings import Finding
 
 WELL = "all is well"
-# The verdict instead of WELL if there are notes about services, clients, syncs or
+# The verdict that replaces WELL if there are notes about services, clients, syncs or
 # backups.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
@@ -189,7 +189,8 @@ def _lines(
     beyond |= {condition.BACKUPS_STOPPED, condition.BEHIND_SIDECAR}
     beyond |= {clients.REUSED_ADDRESS, *read_replicas.NOTES}
     first, last = list(report.notes()), list(services.notes)
-    # Without a count, a note says already that the services' state is unknown.
+    # Skip this note if ``services`` already has one that says that their state is
+    # unknown.
     if report.unknown and services.count is not None:
         last.append(ServiceNote("outages_unknown", report.unknown))
     if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):
@@ -229,16 +230,17 @@ def _fields(finding: Finding) -> dict[str, object]:
 
 
 def unchecked(state: ClusterState) -> list[str]:
-    """Return the replicas that seem to run, but did not tell us their state."""
+    """Return the replicas that seem to run, but whose status we did not get."""
     down = reachability.not_running(state)
     unanswered = (one.node_id for one in state.replicas if one.status is None)
     return [node_id for node_id in unanswered if node_id not in down]
 
 
 def findings_of(state: ClusterState, uses: limits.Uses | None = None) -> list[Finding]:
-    """Return all that is wrong: the worst first, but the limits last."""
+    """Return all findings, the worst first. Findings about limits come last."""
     of_limits = list(limits.filling(state, uses or {}))
-    # A finding about a replica's limit says more than that replica's own complaint.
+    # If a limit has a finding, drop the replica's own, less detailed complaint about
+    # it.
     said = {_subject(one) for one in of_limits}
     found = (finding for check in CHECKS for finding in check(state))
     return [one for one in found if _subject(one) not in said] + of_limits

@@ -1,4 +1,4 @@
-"""The condition of the replicas that answer: lag, complaints, disks, clocks, versions.
+"""Checks the replicas that respond: lag, complaints, disks, clocks and versions.
 
 `replica_rules` has the rules about a single replica, which `GET /cluster` shares.
 """
@@ -27,15 +27,15 @@ from registry.wire.versions import NONE_YET
 
 BACKUPS_STOPPED, BEHIND_SIDECAR = "backups_stopped", "behind_sidecar"
 SKEW_S = 1.0
-# A replica that reaches its CPU limit more often is throttled.
+# A replica counts as throttled if it hits its CPU limit this share of the time.
 THROTTLED_SHARE = 0.2
 
-# What a replica waits for while too few replicas run.
+# The waiting codes of a replica that cannot catch up because too few replicas run.
 AWAITED = (WaitingCode.LEADER, WaitingCode.FOUNDING, *DISK_WAS_EMPTY)
 
 
 def behind(state: ClusterState) -> Iterator[Finding]:
-    """Replicas whose catalog is old."""
+    """Report replicas whose catalog is stale."""
     lags = {
         m.node_id: m.lag
         for m in state.seen_by_leader
@@ -49,10 +49,10 @@ def behind(state: ClusterState) -> Iterator[Finding]:
     for status in state.statuses:
         node_id = status.node_id
         if node_id in conflicts or not rules.EXPLAINED.isdisjoint(status.degraded):
-            continue  # `complaints` says why.
+            continue  # `complaints` or `clusters` reports the cause.
         awaits_others = not status.caught_up and status.waiting_code in AWAITED
         if awaits_others and is_explained:
-            continue  # See `no_leader` and `silent`.
+            continue  # `no_leader` and `silent` report the cause.
         lag = min(lags.get(node_id, 0), newest - status.index)
         if is_locked_out(status, state.leader):
             effect = "it answers no reads"
@@ -63,7 +63,7 @@ def behind(state: ClusterState) -> Iterator[Finding]:
         elif not status.caught_up:
             yield rules.not_caught_up(node_id, status.waiting_for)
         elif rules.LAGGING in status.degraded:
-            continue  # `complaints` says it, as a time.
+            continue  # `complaints` reports this lag, as a duration.
         elif far_behind := rules.behind(node_id, lag):
             yield far_behind
         elif LEADER_SILENT in status.degraded and state.leader is not None:
@@ -72,7 +72,7 @@ def behind(state: ClusterState) -> Iterator[Finding]:
 
 
 def complaints(state: ClusterState) -> Iterator[Finding]:
-    """What the replicas report themselves, the most important first."""
+    """Report the problems in each replica's ``degraded``, the most important first."""
     conflicts, users = conflicts_of(state), in_use(state)
     found = [
         one
@@ -85,10 +85,10 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
 
 
 def unreported(state: ClusterState) -> Iterator[Finding]:
-    """Values that a replica does not report: it is too old, or cannot read its disk.
+    """Report values that a replica omits: it is too old, or cannot read its disk.
 
-    While versions differ, `versions` says what to do. Missing inodes are no finding:
-    0.1.0 never reports them, and upgrade scripts first ask for a cluster that is well.
+    While versions differ, `versions` gives the advice. A missing inode count is not a
+    finding: 0.1.0 never reports it, and upgrade scripts require a clean `doctor` first.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}
@@ -108,7 +108,7 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
 
 
 def disks(state: ClusterState) -> Iterator[Finding]:
-    """Disks that are nearly full, by bytes or by inodes, or slow."""
+    """Report disks that are slow, or nearly out of bytes or inodes."""
     for status in state.statuses:
         free = status.disk_free_bytes, status.disk_free_inodes
         yield from rules.scarce_room(status.node_id, status.degraded, *free)
@@ -118,7 +118,7 @@ def disks(state: ClusterState) -> Iterator[Finding]:
 
 
 def throttled(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that a CPU limit keeps stopping."""
+    """Report replicas that their CPU limit often throttles."""
     for status in state.statuses:
         if (limit := status.cpu_limit) and limit.throttled_share >= THROTTLED_SHARE:
             yield finding(
@@ -129,7 +129,10 @@ def throttled(state: ClusterState) -> Iterator[Finding]:
 
 
 def clocks(state: ClusterState) -> Iterator[Finding]:
-    """Only the two clocks that are furthest apart: one wrong clock is one finding."""
+    """Report clock skew, but only for the two clocks that are furthest apart.
+
+    That way, one wrong clock gives one finding.
+    """
     timed = [r for r in state.replicas if r.status and r.status.time_ms is not UNSET]
     for replica in timed:
         if replica.clock_error_s > SKEW_S:
@@ -150,7 +153,7 @@ def clocks(state: ClusterState) -> Iterator[Finding]:
 
 
 def partly_reachable(state: ClusterState) -> Iterator[Finding]:
-    """Instances that not all replicas can reach."""
+    """Report instances that only some replicas can reach."""
     for status in state.statuses:
         for one in status.partly_reachable:
             text = f"{one.name} at {host_port(one.host, one.port)} is {one.cause}"
@@ -158,7 +161,7 @@ def partly_reachable(state: ClusterState) -> Iterator[Finding]:
 
 
 def backups(state: ClusterState) -> Iterator[Finding]:
-    """Regular backups that have stopped."""
+    """Report that regular backups have stopped."""
     newest = max(state.all_statuses, key=lambda status: status.index, default=None)
     if newest and (last := newest.last_backup) and last.overdue:
         text = f"backups have stopped: the last one was saved {age(last.age_ms)}"
@@ -166,7 +169,7 @@ def backups(state: ClusterState) -> Iterator[Finding]:
 
 
 def sidecars(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that got our own request from a sidecar."""
+    """Report replicas that saw our request arrive from a service mesh's sidecar."""
     if ids := [s.node_id for s in state.statuses if s.client_address in SIDECARS]:
         yield finding(
             BEHIND_SIDECAR,
@@ -177,7 +180,7 @@ def sidecars(state: ClusterState) -> Iterator[Finding]:
 
 
 def consul_agents(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that share one Consul agent, while others have one for each machine."""
+    """Report replicas that disagree on ``consul.agent_per_machine``."""
     shared = [s.node_id for s in state.statuses if not s.consul_agent_per_machine]
     if 0 < len(shared) < len(state.statuses):
         yield finding(
@@ -188,7 +191,7 @@ def consul_agents(state: ClusterState) -> Iterator[Finding]:
 
 
 def versions(state: ClusterState) -> Iterator[Finding]:
-    """Versions that differ, and upgrades that wait to be finalized."""
+    """Report mixed versions, and upgrades that wait to be finalized."""
     ids: dict[str, list[str]] = {}
     for status in state.statuses:
         version = status.version or "an older version"
@@ -206,16 +209,16 @@ def versions(state: ClusterState) -> Iterator[Finding]:
         text = f"{text}. Until then some requests are refused, such as new policies"
         yield finding("members_unknown", text)
     elif len(ids) > 1 or not state.is_complete:
-        return  # The others may have another version.
+        return  # Do not advise finalizing, as some replicas may have another version.
     elif any(r.status and r.status.schema < understood for r in state.readers):
-        return  # A note names that read replica.
+        return  # A read replica is still older, and has a note of its own.
     elif state.leader and 0 < written < understood:
         text = "all replicas are upgraded, but new features wait until you finalize"
         yield finding("upgrade_pending", text)
 
 
 def even_voters(state: ClusterState) -> Iterator[Finding]:
-    """An even number of voters, which is normal only while members change."""
+    """Report an even number of voters, which is normal only while members change."""
     for status in state.statuses:
         voters = sum(member.votes for member in status.members)
         if status.node_id == state.leader and voters and voters % 2 == 0:

@@ -1,4 +1,4 @@
-"""Keys that are open to all, and sessions that never end."""
+"""Checks for keys that any client may change, and sessions that never expire."""
 
 import os
 import shlex
@@ -21,7 +21,7 @@ from registry.wire.findings import Finding
 from registry.wire.keys import KeySession, Sessions
 
 ENDLESS = "endless_session"
-# These findings are notes.
+# These findings are only notes: they do not make the doctor fail.
 CODES = (ENDLESS, "keys_without_tokens")
 MAX_SHOWN = 5
 
@@ -44,7 +44,7 @@ def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Find
     if usage is None or not usage.endless_sessions:
         return
     sessions: list[KeySession] = []
-    # If the replicas are in trouble, other findings say so. The count is still known.
+    # Ignore errors: other findings report unwell replicas, and we still have the count.
     with suppress(CommandFailed):
         if urls:
             path = path_of("sessions", endless="true", limit=MAX_SHOWN)
@@ -78,7 +78,7 @@ def _of_session(session: KeySession, url: str, *, has_tokens: bool) -> Finding:
 
 
 def _curl_options(url: str, *, has_tokens: bool) -> str:
-    """Let curl use the files or variables that this command has used."""
+    """Return curl options that use the same token and CA file as this command."""
     options = ""
     ca_file, token_file = (
         file_name(file_options.given(one)) for one in (CA_SETTING, FILE_SETTING)
@@ -97,6 +97,6 @@ def _curl_options(url: str, *, has_tokens: bool) -> str:
 
 
 def _usage(state: ClusterState) -> KeyUsage | None:
-    """Return the totals at the replica that has applied the most."""
+    """Return the key store's usage, from the most up-to-date replica."""
     knowing = [status for status in state.all_statuses if status.key_store is not None]
     return max(knowing, key=lambda status: status.index).key_store if knowing else None

@@ -1,4 +1,4 @@
-"""Shared limits that fill up: what fills each, and how to remove that."""
+"""Checks for shared limits that are filling up, and names the cause and the fix."""
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,24 +18,28 @@ from registry.wire.limits import LEAK_SHARE, LimitUse
 
 # These findings are notes. Only a limit that is reached is a problem.
 CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
-# Large values are refused before the store's limit is reached.
+# The key store counts as full at this share, as large values are refused before its
+# limit is reached.
 KEYS_FULL_SHARE = 0.99
 CONNECTIONS_LOW = "connections_low"
 
-# How the codes of findings begin, if not with "limit".
+# For each limit, the prefix of its findings' codes. The default is "limit".
 _CODES = {"keys": "keys", "key_bytes": "keys", "sessions": "keys", "locks": "locks"}
 _IN_BYTES = ("memory", "key_bytes", "registration_bytes")
-# Each is also a kind of `registry purge`.
+# Limits whose name is also a KIND of `registry purge`.
 _SETTINGS = ("drains", "expectations", "policies")
-# These count the replicated state. Any other limit belongs to one replica.
+# Limits on replicated state, shared by the cluster. All others are per replica.
 _OF_CLUSTER = {*_CODES, *_IN_BYTES, *_SETTINGS, "registrations", "services", "syncs"}
 
-# By node id.
+# The usage of each limit, by node id.
 Uses = Mapping[str, Sequence[LimitUse]]
 
 
 def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
-    """Ask each replica; ``named`` are the user's addresses. Older ones are missing."""
+    """Get each replica's usage of its limits. Older replicas are left out.
+
+    ``named`` are the addresses in --url.
+    """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     found = {}
     for node_id, answer in ask_each(state.answering, "/limits", token)[0].items():
@@ -45,7 +49,7 @@ def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
 
 
 def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
-    """Report each limit from 80 % on; one of the cluster only once."""
+    """Report each limit that is 80 % full or more; a cluster-wide one only once."""
     newest = max((status.index for status in state.all_statuses), default=0)
     rows = [
         (status, use)
@@ -59,7 +63,7 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
         _, first = told.setdefault((where, use.limit), (status, use))
-        # A replica that has seen a leak grow knows more than one that has restarted.
+        # Prefer a replica that has seen the leak grow to one that has restarted since.
         if use.looks_like_leak and not first.looks_like_leak:
             told[where, use.limit] = status, use
     for (where, _), (status, use) in told.items():
@@ -67,7 +71,7 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
 
 
 def _older_uses(status: Cluster) -> Iterator[LimitUse]:
-    """Replicas before 0.6.0 report only these, in `GET /cluster`."""
+    """Yield the limits that replicas before 0.6.0 report, in `GET /cluster`."""
     if keys := status.key_store:
         yield LimitUse("keys", keys.keys, keys.max_keys)
         yield LimitUse("key_bytes", keys.size_bytes, keys.max_size_bytes)
@@ -107,7 +111,8 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
         text = f"{text}. The largest part goes to {_filler(use)}: {share}"
     elif use.filler_kind:
         text = f"{text}. No name or prefix takes more than {share}"
-    # A replica before 0.6.0 names no filler, and may have a leak.
+    # A replica before 0.6.0 does not say what fills a limit, so a leak cannot be ruled
+    # out.
     is_known = use.filler_kind or use.growth_share is not None
     is_grown = use.limit in ("memory", "keys", "key_bytes") and is_known
     return Finding(code, text, ADVICE["limit_outgrown" if is_grown else code])
@@ -131,7 +136,7 @@ def _remedy(use: LimitUse) -> str:
     if use.filler in ("", "*"):
         return ADVICE["leak_unnamed" if use.filler else "leak_hidden"]
     kind = use.limit if use.limit in _SETTINGS else use.filler_kind
-    # Nothing says whether a key is still needed.
+    # Suggest a dry run for keys, as the registry cannot know if a key is still needed.
     options = ["--dry-run"] if kind == "keys" else []
     command = command_line("purge", kind, use.filler, *options)
     if use.filler.startswith("-"):

@@ -1,4 +1,4 @@
-"""The time after a restore in which no lock is granted."""
+"""Checks for the period after a restore in which no lock is granted."""
 
 from collections.abc import Iterator
 
@@ -7,12 +7,12 @@ from registry.state.locks.limits import MAX_TTL_S
 from registry.wire.advice import finding
 from registry.wire.findings import Finding
 
-# These findings are notes.
+# These findings are only notes: they do not make the doctor fail.
 CODES = ("locks_delayed",)
 
 
 def refused_locks(state: ClusterState) -> Iterator[Finding]:
-    """What keeps free locks from being granted."""
+    """Report that a restore currently keeps all locks from being granted."""
     knowing = [status for status in state.all_statuses if status.locks is not None]
     newest = max(knowing, key=lambda status: status.index, default=None)
     if newest is None or (usage := newest.locks) is None:

@@ -1,4 +1,4 @@
-"""Services with problems, unknown names that are asked for, and where failures gather.
+"""Reports troubled services, lookups of unknown names, and clusters of failures.
 
 The doctor shows these first. They do not change its exit code.
 """
@@ -48,13 +48,13 @@ from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHea
 class OutageReport:
     """The outages at one moment."""
 
-    # None if no replica has answered.
+    # None if no replica has responded.
     outages: OutageList | None = None
     # Why the outages or the states are unknown.
     unknown: str = ""
-    # The answer to `GET /failures`, if it has a summary.
+    # The response to `GET /failures`, if it has a summary.
     failures: JsonAnswer | None = None
-    # None: unknown, as from an older replica.
+    # The states of services; None if they are unknown, as with an older replica.
     states: HealthList | None = None
     # The bodies from which ``outages`` and ``states`` were read.
     sent: dict[str, object] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class OutageReport:
 
     @property
     def count_text(self) -> str:
-        """Such as "2 services are down, and 1 is degraded"; empty if none is."""
+        """A text like "2 services are down and 1 degraded"; empty if all are well."""
         down = self._count(HealthState.DOWN)
         degraded = self._count(HealthState.DEGRADED)
         if down and degraded:
@@ -97,7 +97,7 @@ class OutageReport:
         }
 
     def notes(self) -> Iterator[ServiceNote]:
-        """Yield what is known, the worst first."""
+        """Yield the notes about services, the worst first."""
         found = self.outages or NO_OUTAGES
         summary = self.failures.read(Failures).summary if self.failures else None
         place = _place_note(summary) if summary else None
@@ -163,10 +163,10 @@ def _place_note(summary: FailureSummary) -> ServiceNote:
 
 
 def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
-    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+    """Get the outages from an up-to-date replica. ``named`` is the list in --url."""
     urls = current_urls(state, named)
     if not urls:
-        return OutageReport()  # The note on services says why.
+        return OutageReport()  # ``services_of`` adds a note that explains this.
     try:
         answer = ask_outages(urls)
         outages, sent = answer.read(OutageList), {"outages": answer.body}
@@ -180,7 +180,7 @@ def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
         reason = error.message.partition("\n")[0]
         unknown = f"it is unknown whether a service is degraded: {reason}"
     except CommandFailed:
-        pass  # An older replica knows no states.
+        pass  # Older replicas have no states of services.
     return OutageReport(outages, unknown, _failures(urls), states, sent)
 
 

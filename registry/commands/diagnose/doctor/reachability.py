@@ -1,4 +1,4 @@
-"""Which replicas run, answer us, and reach each other; and if there is a leader."""
+"""Checks which replicas run and reach each other, and whether there is a leader."""
 
 from collections.abc import Iterator
 from urllib.parse import urlsplit
@@ -27,10 +27,11 @@ from registry.wire.findings import Finding
 DUPLICATE = "duplicate_id"
 READER_NOT_ASKED = "read_replica_not_asked"
 NO_ANSWER = reasons.reason(TimeoutError())
-# While a replica reports one of these, any disk may have the only copy of some writes.
+# While a replica reports one of these codes, any disk may hold the only copy of some
+# writes, so the doctor must not advise emptying one.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
-# By the setting that would let us in: what we lack, and what to do.
+# For each setting that would give us access: what we lack, and the advice.
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
@@ -54,14 +55,14 @@ LACKING = {
 
 
 def no_leader(state: ClusterState) -> Iterator[Finding]:
-    """Why there is no leader."""
-    # A read replica that was never fed knows no members.
+    """Explain why there is no leader."""
+    # There may be no members at all: a read replica that never had a feeder knows none.
     if state.leader is not None or not state.replicas:
         return
     total, down = len(state.replicas), not_running(state)
     running, needed = total - len(down), total // 2 + 1
     empty = [s.node_id for s in state.statuses if s.waiting_code in DISK_WAS_EMPTY]
-    if not running:  # Only read replicas answer.
+    if not running:  # Only read replicas have responded.
         text = "no member answers here or reaches a read replica, so it is unknown"
         yield finding("members_out_of_reach", f"{text} whether they run")
     elif is_new(state):
@@ -79,13 +80,13 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
 
 
 def may_have_leader(state: ClusterState) -> bool:
-    """True if the replicas that run and did not tell us their state are a majority."""
+    """True if the running replicas that we could not ask could form a majority."""
     silent = sum(replica.status is None for replica in state.replicas)
     return silent - len(not_running(state)) > len(state.replicas) // 2
 
 
 def is_new(state: ClusterState) -> bool:
-    """True if the replicas that answer wait for others, to found the cluster."""
+    """True if all responding replicas are still waiting to found the cluster."""
     return {status.waiting_code for status in state.statuses} == {WaitingCode.FOUNDING}
 
 
@@ -102,7 +103,7 @@ def not_running(state: ClusterState) -> list[str]:
 
 
 def silent(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that do not answer us."""
+    """Report replicas that do not respond to us."""
     unauthenticated = _unauthenticated(state)
     for replica in state.replicas:
         if replica.status or replica.missing_setting:
@@ -116,9 +117,10 @@ def silent(state: ClusterState) -> Iterator[Finding]:
         elif replica.node_id in unauthenticated:
             continue
         elif by := _peers_in_contact(state, replica.node_id):
-            if replica.url:  # Otherwise see `not_asked`.
+            if replica.url:  # `not_asked` reports a replica without a URL.
                 yield _silent_here(state, replica, f"{listed(by)} can reach it")
-        elif state.statuses or state.leader:  # Otherwise see `no_leader`.
+        # Otherwise `no_leader` reports the problem.
+        elif state.statuses or state.leader:
             yield from _down(state, replica, text)
 
 
@@ -151,9 +153,9 @@ def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]
 
 
 def _left_out(state: ClusterState) -> set[str]:
-    """Return the voters that are down, and that the settings of all others lack.
+    """Return the voters that are down, and missing from all others' peer settings.
 
-    That is the state after pods or machines were taken away, but not their members.
+    This happens when pods or machines were removed, but their members were not.
     """
     outdated = (status.outdated_peers for status in state.witnesses)
     return set(not_running(state)).intersection(*outdated) if state.leader else set()
@@ -168,20 +170,24 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
     if not any(".svc." in f"{host}." for host in hosts):
         return ""
     advice = ADVICE["pod_down"].format(node_id=node_id)
-    # Without a leader, that volume may have the only copy of some writes.
+    # Mention replacing the volume only if there is a leader. Otherwise it may hold the
+    # only copy of some writes.
     return f"{advice}. {ADVICE['volume_lost']}" if state.leader else advice
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return the peers' answers to "has this replica greeted you since your start?".
+    """Return each peer's ``greeted``: has this replica connected since it started?
 
-    Older versions do not say, which gives UNSET.
+    Older versions do not report this, which gives UNSET.
     """
     return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
 
 
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
-    """True if no peer has met this replica since starting, perhaps on an old disk."""
+    """True if this replica's disk may have writes that the others lack.
+
+    The peers may have started on old disks, and none has met this replica since.
+    """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
 
@@ -197,9 +203,10 @@ def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
 
 
 def _silent_here(state: ClusterState, replica: Replica, others: str) -> Finding:
-    """Judge a replica that only its peers reach: is it at fault, or is our address?"""
+    """Make the finding for a replica that its peers can reach, but we cannot."""
     node_id, url = replica.node_id, replica.url
-    if not state.statuses:  # This network may lead only to the read replicas.
+    # No member responded: from this network, perhaps only read replicas can be reached.
+    if not state.statuses:
         text = f"{node_id}: not asked at {url} ({replica.reason}); {others}"
         return Finding("not_asked", text, ADVICE["members_out_of_reach"])
     if replica.reason.startswith(UNKNOWN_HOST):
@@ -215,7 +222,7 @@ def _silent_here(state: ClusterState, replica: Replica, others: str) -> Finding:
 
 
 def outdated_names(state: ClusterState) -> Iterator[Finding]:
-    """Names that still lead to a former address."""
+    """Report host names that still resolve to a replica's former address."""
     for replica in state.replicas:
         if replica.ip_address:
             text = f"{replica.node_id} answers at {replica.ip_address}, but not at"
@@ -223,7 +230,7 @@ def outdated_names(state: ClusterState) -> Iterator[Finding]:
 
 
 def outdated_peers(state: ClusterState) -> Iterator[Finding]:
-    """Settings that lack voters. Replicas that lack the same ones share a finding."""
+    """Report peer settings that lack voters, grouped by which voters are missing."""
     lacking: dict[str, list[str]] = {}
     for status in state.statuses:
         if outdated := sorted({*status.outdated_peers} - _left_out(state)):
@@ -238,10 +245,10 @@ def outdated_peers(state: ClusterState) -> Iterator[Finding]:
 
 
 def non_members(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that were started, but not added; or removed, but not stopped."""
+    """Report replicas that run but are not members: not yet added, or removed."""
     members = [one.node_id for one in state.seen_by_leader]
     refused = {one for status in state.statuses for one in status.non_members}
-    # A member that has never been seen may be a mistyped id, so do not advise it.
+    # Leave a member that has never been seen out of the advice: its id may be mistyped.
     known = [one.node_id for one in state.seen_by_leader if one.votes or one.greeted]
     if members and (waiting := sorted(refused - {*members})):
         verb = (
@@ -252,7 +259,7 @@ def non_members(state: ClusterState) -> Iterator[Finding]:
 
 
 def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
-    """Return the peers that hear this replica, or that it has refused."""
+    """Return the peers that get messages or refusals from this replica."""
     return [
         status.node_id
         for status, member in state.views
@@ -296,7 +303,7 @@ def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
 
 
 def not_asked(state: ClusterState) -> Iterator[Finding]:
-    """Replicas that run, but that we could not ask."""
+    """Report replicas that run, but that we lack the credentials or address for."""
     missing = (r.missing_setting for r in state.replicas if r.missing_setting)
     for setting in dict.fromkeys(missing):
         closed = [r.node_id for r in state.replicas if r.missing_setting == setting]
@@ -320,15 +327,15 @@ def not_asked(state: ClusterState) -> Iterator[Finding]:
 
 
 def duplicates(state: ClusterState) -> Iterator[Finding]:
-    """Second processes with the id of a member that runs, which the others refuse.
+    """Report duplicate processes that use the id of a running member.
 
-    Such a process takes the member's place when the member restarts. We may not know
-    its address.
+    The others refuse such a process, but it takes the member's place when the member
+    restarts. We may not know its address.
     """
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
-        # Without a connection, the replica that we asked is itself the second process.
-        # It then complains: see `complaints`.
+        # If the member is not connected, the replica that we asked is itself the
+        # duplicate. It reports that itself: see `complaints`.
         if member.connected and DUPLICATE in member.trouble_codes:
             refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
@@ -337,10 +344,11 @@ def duplicates(state: ClusterState) -> Iterator[Finding]:
 
 
 def links(state: ClusterState) -> Iterator[Finding]:
-    """Connections that fail although both replicas run."""
+    """Report connections between replicas that fail although both replicas run."""
     conflicts = conflicts_of(state)
     running = {status.node_id for status in state.statuses}
-    # The other side may still report an older error: see `certificates`.
+    # Skip pairs with a refused certificate, which `certificates` reports. One side of
+    # such a pair may still show an older error.
     refused = {
         frozenset((status.node_id, member.node_id))
         for status, member in state.views
@@ -349,7 +357,7 @@ def links(state: ClusterState) -> Iterator[Finding]:
     for status, member in state.views:
         if member.node_id in conflicts.get(status.node_id, ()):
             continue
-        # A refused replica complains itself: see `complaints`.
+        # A refused replica reports that itself: see `complaints`.
         if not member.trouble or TroubleCode.HELLO_REFUSED in member.trouble_codes:
             continue
         if frozenset((status.node_id, member.node_id)) in refused:
@@ -364,9 +372,10 @@ def links(state: ClusterState) -> Iterator[Finding]:
 
 
 def strays(state: ClusterState) -> Iterator[Finding]:
-    """Addresses of --url at which nothing answers, and which belong to no member.
+    """Report addresses in --url that do not respond, and belong to no member.
 
-    They are not reported while a member is silent: it may have a second address.
+    They are not reported while a member fails to respond, as one of them may be a
+    second address of that member.
     """
     if not state.is_complete:
         return

@@ -1,4 +1,4 @@
-"""The read replicas. Their findings are notes, unless none of them is fed."""
+"""Checks the read replicas. Findings are only notes, unless none has a feeder."""
 
 from collections.abc import Iterator
 
@@ -21,7 +21,7 @@ _AS_FOR_MEMBERS = (
 
 
 def none_fed(state: ClusterState) -> Iterator[Finding]:
-    """All read replicas lack a feeder, so the cluster fails all of their clients."""
+    """Report that no read replica has a feeder, which affects all of their clients."""
     unfed = [r.node_id for r in state.readers if r.status and not r.status.feeder]
     named = (one for status in state.all_statuses for one in status.read_replicas)
     if unfed and not any(r.feeder and connection_to(r) is True for r in named):
@@ -31,7 +31,7 @@ def none_fed(state: ClusterState) -> Iterator[Finding]:
 
 
 def notes(state: ClusterState) -> Iterator[Finding]:
-    """What each read replica says of itself, or else what another one says of it."""
+    """Report each read replica's own findings, or else another replica's about it."""
     for reader in state.readers:
         name = reader.node_id
         witnesses = (

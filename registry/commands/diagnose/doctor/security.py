@@ -1,4 +1,4 @@
-"""Who may connect, and how that is protected."""
+"""Checks of certificates, the Raft key, tokens and exposed secrets."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -24,11 +24,11 @@ def is_certificate_refused(member: Member) -> bool:
 
 
 def certificates(state: ClusterState) -> Iterator[Finding]:
-    """Certificates that other replicas refuse, or would for a new connection.
+    """Report certificates that other replicas refuse, now or for a new connection.
 
     Both sides report a refusal, and the refusing side knows the reason best.
     """
-    # The reports by the certificate's owner, then by the replica that refuses it.
+    # Refusals, keyed by the certificate's owner and then by the refusing replica.
     refused: dict[str, dict[str, Member]] = {}
     for status, member in state.views:
         if not is_certificate_refused(member):
@@ -57,17 +57,17 @@ def certificates(state: ClusterState) -> Iterator[Finding]:
         is_expired = TroubleCode.CERTIFICATE_EXPIRED in first.trouble_codes
         reports_expiry = is_expired and "raft_certificate_ends" in codes
         if "raft_certificate_refused" in codes or reports_expiry:
-            continue  # The owner complains itself: see `complaints`.
+            continue  # The certificate's owner reports this itself: see `complaints`.
         text = f"{owner}: its certificate for the other replicas is refused by {by}:"
         text = f"{text} {why}. Open connections stay, but new ones fail"
         yield finding("certificate_refused", text, node_id=owner, by=by)
 
 
 def raft_security(state: ClusterState) -> Iterator[Finding]:
-    """How far the switch from the shared Raft key to certificates is.
+    """Report the progress of the switch from the shared Raft key to certificates.
 
-    The last step is to remove the key. That must cut no connection, so we advise it
-    only if every replica was asked.
+    The last step is to remove the key. That must not break any connection, so we advise
+    it only if every replica has responded.
     """
     accepted = {s.node_id: s.raft_security for s in state.statuses}
     certified = [n for n, ways in accepted.items() if CERTIFICATE in ways]
@@ -107,7 +107,10 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
 
 
 def tokens(state: ClusterState) -> Iterator[Finding]:
-    """Tokens that differ. Its peers also tell of a replica that refuses our token."""
+    """Report replicas whose tokens differ from their peers'.
+
+    This uses the peers' views, so it also covers a replica that refuses our token.
+    """
     found: list[Finding] = []
     for status in state.statuses:
         peers = {member.node_id: member.same_tokens for member in status.members}
@@ -116,7 +119,7 @@ def tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def open_http(state: ClusterState) -> Iterator[Finding]:
-    """HTTP ports without authentication; one finding covers all replicas."""
+    """Report HTTP ports without authentication, in one finding for all replicas."""
     open_to_all = [status.node_id for status in state.statuses if status.open]
     if open_to_all:
         text = f"{listed(open_to_all)}: every client that reaches the HTTP port may"
@@ -124,10 +127,11 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """What clients without the right ``backup`` get: secrets of checks, and no keys.
+    """Report snapshots that, without the ``backup`` permission, expose or omit data.
 
-    Unlike the other checks, this one asks the replicas: each has its own tokens file.
-    ``named`` are the user's addresses.
+    Such snapshots can show the secrets of checks, and have no keys. Unlike the other
+    checks, this one sends its own requests, as each replica has its own tokens file.
+    ``named`` are the addresses in --url.
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)

@@ -1,4 +1,4 @@
-"""What can be said about the services: which of them have no instance to call.
+"""Finds the services that have no instance that callers can use.
 
 These notes do not count for the cluster's verdict: a service may be down, or drained on
 purpose, while the registry is well.
@@ -46,7 +46,7 @@ URGENCY = {Status.UNHEALTHY: 3, Status.STARTING: 2, Status.DRAINING: 1}
 
 
 class ServiceNote(Finding, frozen=True, gc=False):
-    """A finding about services, with a line for each of some of them."""
+    """A finding about several services, with detail lines for some of them."""
 
     services: tuple[str, ...] = ()
 
@@ -72,14 +72,15 @@ class Services:
 
 
 def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
-    """Return the replicas whose lists are up to date, first those ``named``."""
+    """Return the URLs of up-to-date replicas, those in ``named`` (--url) first."""
     current = [
         replica.url
         for replica in (*state.replicas, *state.readers)
         if replica.url and replica.status is not None
         if replica.status.hears_leader and replica.status.caught_up
     ]
-    # Our own replica may know us by its socket, and need no token.
+    # Prefer the user's URLs: the local replica can be reached by its socket, without a
+    # token.
     return sorted(current, key=lambda url: url not in named)
 
 
@@ -92,10 +93,10 @@ def services_of(
     *,
     for_people: bool = False,
 ) -> Services:
-    """Ask a replica whose list is up to date; ``named`` are the user's addresses.
+    """Check the services at an up-to-date replica. ``named`` is the list in --url.
 
-    The notes leave out the services that are ``reported`` with their states already.
-    The ``excused`` ones need no healthy instance.
+    The notes leave out the services in ``reported``, whose states are already shown,
+    and those in ``excused``, which need no healthy instance.
     """
     urls = current_urls(state, named)
     if not urls:
@@ -155,7 +156,7 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Services that look healthy, although callers may not find them."""
+    """Report healthy services that are blocked from a name, so callers miss them."""
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"
@@ -168,9 +169,9 @@ def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
 def _all_cut_off(
     urls: list[str], healthy: dict[str, int], breakers: Breakers
 ) -> Iterator[ServiceNote]:
-    """Services whose healthy instances are all cut off by their breakers."""
+    """Report services whose healthy instances are all ejected by their breakers."""
     cut_off = Counter(one.service for one in breakers.breakers if one.state in CUT_OFF)
-    # Breakers of unhealthy instances count here, too, so look closer.
+    # This count includes breakers of unhealthy instances, so examine each suspect.
     suspects = [
         name for name, cut in cut_off.items() if 0 < healthy.get(name, 0) <= cut
     ]
@@ -185,7 +186,7 @@ def _all_cut_off(
 
 
 def _machines(urls: list[str]) -> Iterator[ServiceNote]:
-    """Machines that take instances off the list. Older replicas know no machines."""
+    """Report machines that take instances off the list, if the replicas know any."""
     with suppress(CommandFailed):
         path = "/machines?troubled=true"
         answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)

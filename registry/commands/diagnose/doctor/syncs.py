@@ -1,4 +1,4 @@
-"""Syncs that are stale or gone, or that cannot list a part of their source; links."""
+"""Checks for syncs that are stale, gone or incomplete, and shows datacenter links."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -18,14 +18,14 @@ from registry.wire.syncs import Sync
 
 UNKNOWN = "syncs_unknown"
 CODES = ("sync_gone", "sync_stale", "sync_problems", "default_datacenter", UNKNOWN)
-# The state of a link, which is shown even if all is well.
+# The code of the finding with a link's state, which is shown even if all is well.
 LINK = "link"
 # How many findings of one kind are shown.
 MAX_SHOWN = 5
 
 
 def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+    """Get the syncs' findings from an up-to-date replica. ``named`` is from --url."""
     urls = current_urls(state, named)
     try:
         syncs = read_as(ask_pages(urls, "syncs"), list[Sync]) if urls else []
@@ -34,7 +34,8 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
         yield Finding(UNKNOWN, f"it is unknown how the syncs are: {reason}")
         return
     except CommandFailed:
-        # Older replicas have no syncs. The note on services names a missing right.
+        # Older replicas have no syncs. A missing permission is reported by the
+        # services' note.
         return
     if links := [one for one in syncs if is_remote(one.name)]:
         for link in links:

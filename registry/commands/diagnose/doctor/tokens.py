@@ -1,4 +1,4 @@
-"""The tokens that the cluster stores."""
+"""Checks the tokens that the cluster stores."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,7 @@ from registry.wire.findings import Finding
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:
-    """Restored tokens, tokens in use that expire, and a store that fills up."""
+    """Report restored tokens, used tokens that expire, and a nearly full store."""
     if (usage := usage_of(state)) is None:
         return
     if usage.needs_review:
@@ -33,7 +33,7 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def lacking_files(state: ClusterState) -> Iterator[Finding]:
-    """Tokens files that lack what the cluster's tokens need."""
+    """Report tokens files that lack an entry or issuer that stored tokens need."""
     usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
     if ids := [
         n for n, one in usages.items() if one.entries and not one.allowed_by_file
@@ -50,6 +50,6 @@ def lacking_files(state: ClusterState) -> Iterator[Finding]:
 
 
 def usage_of(state: ClusterState) -> TokenUsage | None:
-    """Return the summary of the replica that has applied the most."""
+    """Return the token store's usage, from the most up-to-date replica."""
     newest = max(state.all_statuses, key=lambda status: status.index, default=None)
     return (newest.token_store or None) if newest else None

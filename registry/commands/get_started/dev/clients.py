@@ -19,7 +19,7 @@ from registry.commands.get_started.dev.credentials import Credentials
 
 LOGIN = f'accept its certificate; to log in, paste: cat "${FILE_SETTING}"'
 CLIENT_SETTINGS = (URL_SETTING, CA_SETTING, FILE_SETTING, TOKEN_SETTING)
-# A shell ignores a backslash and a line break between these pieces of a command.
+# Splits a command into pieces. A backslash and a line break may go between any two.
 _PIECE = re.compile(
     r"""(?:--?[a-z][\w-]*[ ])?          # An option stays with its value:
     (?: '[^']*' | "\$\(.*\)" | "[^"]*"  # a quoted text,
@@ -34,7 +34,8 @@ class ClientSetup:
     """The settings of a client. The token itself is never among them."""
 
     settings: Mapping[str, str]
-    # The user's settings that would lead a client astray.
+    # Variables that the user has set, and that would misdirect a client. They get
+    # unset.
     unwanted: tuple[str, ...] = ()
 
     @classmethod
@@ -54,15 +55,16 @@ class ClientSetup:
         return CA_SETTING in self.settings
 
     def exports(self) -> list[str]:
-        """Return the commands that give a shell these settings, and `registry`."""
+        """Return shell commands that set these variables, and extend PATH."""
         lines = [f"export {n}={shell_word(v)}" for n, v in self.settings.items()]
         if folder := _folder_of_command():
-            # At the end, so that the environment's `python` does not hide the user's.
+            # Append to PATH, so that our virtual environment's `python` does not hide
+            # the user's.
             lines.append(f'export PATH="$PATH":{shlex.quote(str(folder))}')
         return [*lines, *(f"unset {name}" for name in self.unwanted)]
 
     def curl(self, url: str) -> str:
-        """Return a request for a shell that has run the ``exports``."""
+        """Return a curl command that works in a shell that has run the ``exports``."""
         token = f'--oauth2-bearer "$(cat "${FILE_SETTING}")"'
         return f'curl {url} --cacert "${CA_SETTING}" {token}'
 
@@ -87,7 +89,8 @@ def _folder_of_command() -> Path | None:
 
 def shell_word(text: str | Path) -> str:
     """Quote a text for a shell. A path in the home folder begins with ``~``."""
-    with suppress(ValueError, RuntimeError):  # It is elsewhere, or there is no home.
+    # The path is outside the home folder, or there is no home folder.
+    with suppress(ValueError, RuntimeError):
         return f"~/{shlex.quote(str(Path(text).relative_to(Path.home())))}"
     return shlex.quote(str(text))
 

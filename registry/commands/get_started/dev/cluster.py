@@ -40,10 +40,11 @@ INHERITED_SETTINGS = (
     "request_deadline_seconds",
     "consul.agent_per_machine",
 )
-# The file that marks a folder as ours -> the command that has made it.
+# Marker files identify a data folder as ours. USERS maps each to the command that makes
+# it.
 MARKER, DEMO_MARKER = "registry-dev", "registry-demo"
 USERS = {MARKER: "registry dev", DEMO_MARKER: "registry dev --demo"}
-# A longer log is set aside (one generation) at the next start.
+# A log above this size is rotated to NAME.log.old at the next start.
 LOG_BYTES_KEPT = 4 * 1024 * 1024
 LOG_TAIL_BYTES = 64 * 1024
 
@@ -51,10 +52,10 @@ LOG_TAIL_BYTES = 64 * 1024
 class DevDirectory:
     """``<path>/<id>/`` for the data of each member, ``<path>/<id>.log`` for its log.
 
-    `--fresh` deletes, so nothing is done in a folder that is neither empty nor marked
-    as ours, and only names that we make are removed. A lock keeps a second
-    `registry dev` out of the same data. The demo deletes its catalog, so it has a
-    marker of its own, and refuses the folder of a plain `registry dev`.
+    Because `--fresh` deletes data, a folder must be empty or have our marker file, and
+    only files that we create are removed. A lock keeps a second `registry dev` out of
+    the same data. The demo deletes its catalog, so it has a marker of its own, and
+    refuses the folder of a plain `registry dev`.
     """
 
     def __init__(
@@ -196,7 +197,7 @@ class MemberState:
     pid: int
     # None while the process runs.
     exit_code: int | None
-    # None while the replica does not answer.
+    # None while the replica does not respond.
     status: Cluster | None
 
     @property
@@ -223,7 +224,7 @@ def plan(
     base_port: int, readers: int = 0,
     *, xds: bool = False, dns: bool = False, secure: bool = False,
 ) -> tuple[DevReplica, ...]:  # fmt: skip
-    """Lay out the replicas: HTTP at base, +10, +20 …; above each Raft, xDS and DNS."""
+    """Assign ports: HTTP at base, +10, +20 …, and Raft, xDS, DNS at HTTP +1, +2, +3."""
     names = NODE_IDS + READER_IDS[:readers]
     ports = {name: base_port + PORT_STEP * i for i, name in enumerate(names)}
     return tuple(
@@ -235,7 +236,7 @@ def plan(
 
 
 def taken_ports(members: tuple[DevReplica, ...]) -> list[str]:
-    """Describe each port that is already in use, or beyond the last one."""
+    """Describe each port that is already in use, or is above 65535."""
     taken = []
     for member in members:
         for use, port in member.ports.items():
@@ -261,13 +262,13 @@ def serve_command() -> tuple[str, ...]:
 
 
 def _safe_path(python_path: str) -> str:
-    """Remove the current folder; an empty entry stands for it, too."""
+    """Remove the current folder from a PYTHONPATH, including empty entries."""
     entries = python_path.split(os.pathsep)
     return os.pathsep.join(entry for entry in entries if not is_here(entry))
 
 
 def unused_settings(environ: Mapping[str, str]) -> list[str]:
-    """Return the settings of a replica that are set here and reach no child."""
+    """Return the replica settings in our environment that the children do not get."""
     return sorted(
         name
         for name, setting in BY_ENV.items()
@@ -278,7 +279,7 @@ def unused_settings(environ: Mapping[str, str]) -> list[str]:
 
 
 def without_settings(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return what every child inherits: no setting with our prefix."""
+    """Return the environment for a child, without the SERVICE_REGISTRY_* variables."""
     child = {n: value for n, value in environ.items() if not n.startswith(ENV_PREFIX)}
     if child.get("PYTHONPATH") and not is_run_from_here():
         child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])
@@ -299,7 +300,8 @@ def child_environment(
     settings = {
         "bind_address": f"{HOST}:{member.http_port}",
         "log_format": "json",
-        "connection_drain_seconds": "0",  # ctrl-C ends it at once.
+        # No drain, so that Ctrl-C stops the replica at once.
+        "connection_drain_seconds": "0",
         "cluster.node_id": member.node_id,
         "cluster.peers": ",".join(map("=".join, peers.items())),
         "cluster.data_dir": str(directory.data(member.node_id)),
@@ -332,7 +334,8 @@ class DevCluster:
         self._directory = directory
         self._command = command or serve_command()
         self._children: dict[str, subprocess.Popen[bytes]] = {}
-        # The two ends of the pipe; the children get only the first.
+        # The pipe by which children notice our exit. They get only ``_watched``, the
+        # read end.
         self._watched = self._lifeline = -1
 
     def __enter__(self) -> DevCluster:
@@ -353,12 +356,12 @@ class DevCluster:
         return tuple(self._state(member) for member in self.members)
 
     def kill(self, node_id: str) -> None:
-        """End a replica as a crash does."""
+        """Kill a replica, to simulate a crash."""
         self._children[node_id].kill()
         self._children[node_id].wait(STOP_S)
 
     def restart_exited(self) -> list[str]:
-        """Start the replicas again that have exited, and return their ids."""
+        """Restart the replicas that have exited, and return their ids."""
         children = self._children
         exited = [m for m in self.members if children[m.node_id].poll() is not None]
         for member in exited:

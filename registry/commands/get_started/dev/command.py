@@ -172,7 +172,7 @@ def _run_in(
 def run(
     cluster: DevCluster, directory: DevDirectory, secure: ClientSetup | None = None
 ) -> bool:
-    """Start and show the cluster until a signal (False) or until all ended (True)."""
+    """Start and show the cluster. True if all replicas exited, False on a signal."""
     return _run(cluster, lambda stop: show(_views(cluster, directory, secure, stop)))
 
 
@@ -209,7 +209,7 @@ def _views(
     secure: ClientSetup | None,
     stop: threading.Event,
 ) -> Iterator[Frame]:
-    """Look at the cluster until a signal comes or all replicas have ended."""
+    """Poll the cluster until a signal arrives or all replicas have exited."""
     before: tuple[MemberState, ...] = ()
     headlines = Headlines(POLL_TIMEOUT_S)
     while not stop.is_set():

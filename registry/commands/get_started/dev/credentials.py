@@ -1,7 +1,7 @@
 """The certificates and the token of `registry dev --secure`, in one private folder.
 
     ca.pem, ca.key, ID.pem, ID.key   as `registry certificate create` makes them
-    admin.token                      the token for clients, with all rights
+    admin.token                      the token for clients, with all permissions
     tokens/                          the replicas' folder of tokens
 
 We write only tokens/dev.toml. `registry token create` adds to tokens/tokens.toml, so
@@ -26,7 +26,7 @@ TOKEN_NAME = "dev"
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The folder. It need not exist before ``prepare``."""
+    """The folder with the credentials. It need not exist before ``prepare``."""
 
     path: Path
 
@@ -75,7 +75,8 @@ class Credentials:
         from registry.support.certificates.folder import Folder
 
         folder = Folder(self.path)
-        # Each certificate names the loopback addresses anyway.
+        # No extra host names are needed, as each certificate covers the loopback
+        # addresses.
         folder.create(dict.fromkeys(node_ids, ()), LIFETIME)
         expiry = min(one.not_valid_after_utc for one in folder.replicas.values())
         if expiry < datetime.now(UTC) + RENEW_WITHIN:

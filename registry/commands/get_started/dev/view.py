@@ -42,7 +42,7 @@ class DevView:
     data_dir: Path
     log_tail: LogTail
     services: Headline = NO_HEADLINE
-    # What a client needs; None if the cluster is open.
+    # The settings that a client needs with --secure; None without that option.
     secure: ClientSetup | None = None
 
     def screen(self, width: int, height: int) -> RenderableType:
@@ -80,7 +80,7 @@ class DevView:
         return Group(*above, *self._ended_logs(free_lines), *below)
 
     def lines(self) -> list[str]:
-        """Return what has changed."""
+        """Return lines about what has changed since the previous poll."""
         lines = [] if self.before else [f"data and logs: {self.data_dir}"]
         lines += changed_members(self.now, self.before, self.log_tail)
         down = len(ended(voters(self.now)))
@@ -95,7 +95,10 @@ class DevView:
         return lines
 
     def _for_clients(self) -> list[DevReplica]:
-        """Order the replicas for the commands to copy: running, and read replicas."""
+        """Sort the replicas for the example commands: running ones first.
+
+        Among those, read replicas come first.
+        """
         ordered = sorted(
             self.now, key=lambda s: (s.exit_code is not None, not s.member.is_reader)
         )
@@ -157,7 +160,7 @@ def leader_of(states: Sequence[MemberState]) -> str | None:
 
 
 def is_ready(states: Sequence[MemberState]) -> bool:
-    """Tell if there is a leader, and all replicas have caught up."""
+    """True if there is a leader, and all replicas have caught up."""
     return leader_of(states) is not None and all(
         s.phase in ("leader", "follower", READ_REPLICA) for s in states
     )
@@ -180,7 +183,8 @@ def headline(states: Sequence[MemberState]) -> Text:
 def example_lines(members: Sequence[DevReplica]) -> list[str]:
     """Return commands to copy: write through one replica, read through another."""
     write, read = (member.url.removeprefix("http://") for member in members[:2])
-    body = "name=web&host=10.0.0.7&port=80&ttl_seconds=0"  # It needs no heartbeats.
+    # With TTL 0 the instance needs no heartbeats.
+    body = "name=web&host=10.0.0.7&port=80&ttl_seconds=0"
     lines = [f"curl {write}/register -d '{body}'", f"curl {read}/services/web"]
     return [*lines, *_dns_lines(members[1])]
 

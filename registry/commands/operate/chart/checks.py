@@ -11,20 +11,25 @@ from registry.config.settings import ConfigMistakes
 from registry.support.wording.enumerations import in_words
 from registry.wire.chart import Change
 
-# DNS may give the former address of a replaced pod for 30 s.
+# Refuse only after this time, as DNS may return a replaced pod's old address for 30 s.
 REFUSE_AFTER_S = 40.0
-# A network policy may need a moment to admit a new pod, such as that of this job.
+# How long to wait for any replica to respond. A network policy may need a moment to
+# admit a new pod, such as this job's.
 SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
-# The job lacks the replicas' files, and the values do not name them all: a webhook such
-# as Vault's may add some.
+# Prefixes of configuration errors that the job ignores. It does not have the replicas'
+# files, and Helm's values do not name them all: a webhook such as Vault's may add some.
 OF_FILES = ("hana.password_file (",)
-# These mistakes may only mean that the job lacks a secret or a volume of the replicas.
+# These errors are ignored, too, if the replicas get settings from secrets or volumes
+# that the job lacks.
 OF_MISSING_SOURCES = (*OF_FILES, "HANA_ODATA_URL is given")
 
 
 def check_settings(change: Change) -> None:
-    """Raise WrongSetting if no replica could start. The job has their environment."""
+    """Raise WrongSetting if no replica could start with these settings.
+
+    This job runs with the same environment variables as the replicas.
+    """
     try:
         load(os.environ)
     except ConfigMistakes as error:
@@ -57,8 +62,8 @@ def harm_of(change: Change, pods: Survey) -> str:
 
     A StatefulSet replaces its pods from the highest number down, and waits for each new
     one. It does not look at the lower numbers. So a replica that is down matters only
-    if a ready pod with a higher number is stopped. Thus an upgrade can still repair the
-    pod that the upgrade before it has broken.
+    if a ready pod with a higher number is stopped. This way, an upgrade can still
+    repair a pod that the previous upgrade broke.
     """
     if (pods.total or 0) > change.pods and not change.is_count_given:
         return (
@@ -71,7 +76,8 @@ def harm_of(change: Change, pods: Survey) -> str:
         for pod in pods.ready
         if pods.is_replaced or pod.number >= change.pods
     ]
-    # Without any leader no write is left to lose, and the upgrade may be the remedy.
+    # If no pod has a leader, count all ready pods: writes fail already, and the upgrade
+    # may be the fix.
     working = [pod for pod in pods.ready if pod.hears_leader] or pods.ready
     up, last = {pod.number for pod in working}, max(stopped, default=0)
     down = [name for n, name in enumerate(change.pod_names[:last]) if n not in up]
@@ -86,5 +92,5 @@ def harm_of(change: Change, pods: Survey) -> str:
 
 
 def override(change: Change) -> str:
-    """Return how to force a change that was refused."""
+    """Return the hint on how to force a refused change."""
     return f"To go on anyway, set upgradeAnyway={change.revision}"

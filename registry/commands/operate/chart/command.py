@@ -1,4 +1,4 @@
-"""The command, with the order of its steps: what can be refused comes first."""
+"""The `chart-setup` command. It runs all checks before it changes anything."""
 
 import os
 from collections.abc import Sequence
@@ -29,8 +29,8 @@ from registry.support.kubernetes.pod import Pod
 from registry.support.kubernetes.secrets import Secrets
 from registry.wire.chart import VARIABLE, Change
 
-# Not app.kubernetes.io/instance: Argo CD would take such a secret for its own, and
-# prune it.
+# Our own label, because Argo CD would treat a secret with app.kubernetes.io/instance as
+# its own, and prune it.
 LABEL = "service-registry/secret-of"
 
 
@@ -66,7 +66,8 @@ LABEL = "service-registry/secret-of"
     is_flag=True,
     help="Instead, finish an upgrade: leave the clients to the read replicas.",
 )
-# An older image refuses these, and so stops an upgrade that it cannot make safe.
+# These flags do nothing. An older image rejects them, which stops an upgrade that it
+# could not carry out safely.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
 @click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(
@@ -132,7 +133,7 @@ def chart_setup(
 
 
 def _change() -> Change | None:
-    """Return the change; None if the chart is of an older version."""
+    """Read the planned change from the environment. None with an older chart."""
     if VARIABLE not in os.environ:
         return None
     try:

@@ -1,4 +1,4 @@
-"""Makes the pods of a release the members, before the StatefulSet changes.
+"""Adds and removes members to match a release's pods, before the StatefulSet changes.
 
 Helm and Argo CD run later hooks only when all pods are ready, and a pod is ready only
 as a member. So new members are added before their pods exist, and count for no majority
@@ -27,20 +27,25 @@ CONTAINER = "service-registry"
 
 
 def set_members(change: Change, found: Survey, own: Pod) -> None:
-    """Raises ApiFailed or CommandFailed. It can be run again after either."""
+    """Match the members to the pods. Raises ApiFailed or CommandFailed.
+
+    It is safe to run this again after either error.
+    """
     pods = Pods(own)
     if (cluster := _cluster(change, found, pods)) is None:
         return
     members = [one.node_id for one in cluster.members]
-    # The value says nothing about other members, such as a machine during a migration.
+    # Keep members that are not pods of this release, such as a machine during a
+    # migration.
     others = [one for one in members if not re.fullmatch(rf"{change.name}-\d+", one)]
     wanted = [*change.pod_names, *others]
     if {*members} == {*wanted}:
         return
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
-    # A removed replica refuses writes while the Service still sends it some. So we stop
-    # it first, unless the majority may need it. Its next pod will not become ready.
+    # A removed replica refuses writes while the Service still routes clients to it. So
+    # delete its pod first, unless the majority may need it. The pod that replaces it
+    # will not become ready.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])
@@ -50,7 +55,7 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
 
 
 def _cluster(change: Change, found: Survey, pods: Pods) -> Cluster | None:
-    """Return the view of a pod that stays; None if no cluster runs."""
+    """Return the cluster's status from a pod that will stay; None if none runs."""
     hearing = {f"{change.name}-{pod.number}" for pod in found.ready if pod.hears_leader}
     reason = "no replica has caught up"
     for name in sorted(change.pod_names, key=lambda name: name not in hearing):

@@ -32,7 +32,8 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
     if change.is_forced or not found.is_replaced:
         return
     ready = _available(change, own)
-    # If neither kind of pod serves, nothing can be lost, and this may be the remedy.
+    # Allow it if neither kind of pod serves clients: nothing can be lost, and it may be
+    # the fix.
     if ready is None or (ready == 0 and _is_labelled(change, own)):
         raise CommandFailed(
             "this upgrade would add read replicas while it restarts the other replicas,"
@@ -44,7 +45,8 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 def let_members_serve(change: Change, own: Pod) -> None:
     """Label the members, unless read replicas serve now and after the change.
 
-    When the read replicas go, the label is for a `helm rollback`, which runs no job.
+    If the change removes the read replicas, the label prepares for a `helm rollback`,
+    which would restore the Services' selector without running a job.
     """
     if not (change.read_replicas and _available(change, own)):
         _label(change, own, "true")

@@ -15,7 +15,7 @@ KEY_FILE = "raft.key"
 def ensure(
     secrets: Secrets, name: str, make: Callable[[], Mapping[str, bytes]]
 ) -> Mapping[str, bytes]:
-    """Return the files of a secret; ``make`` gives them if it is missing."""
+    """Return a secret's files. If it is missing, create it from ``make()``."""
     files = secrets.read(name)
     if files is None:
         files = secrets.create(name, make())
@@ -26,7 +26,7 @@ def ensure(
 def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
     """Return the files of a secret with a token and its entry."""
     token, digest = token_file.mint()
-    # With an entry for backups, `discover = ["*"]` does not permit snapshots.
+    # Once any entry has `backup`, `discover = ["*"]` no longer permits snapshots.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
 
@@ -53,7 +53,7 @@ def ensure_read_key(secrets: Secrets, name: str, source: str) -> None:
 def ensure_certificates(
     secrets: Secrets, authority: str, wanted: Mapping[str, Sequence[str]]
 ) -> None:
-    """``wanted``: the hosts of each secret's certificate."""
+    """Create the missing certificates. ``wanted`` maps each secret to its hosts."""
     # Imported here, as `registry --help` loads every command.
     from registry.support.certificates.authority import (
         issue,

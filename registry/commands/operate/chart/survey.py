@@ -35,7 +35,7 @@ class ReadyPod(NamedTuple):
 class Survey(NamedTuple):
     """The pods of a release."""
 
-    # How many have an address, ready or not. None if DNS did not answer.
+    # How many pods have an address, ready or not. None if DNS did not answer.
     total: int | None
     ready: list[ReadyPod]
 
@@ -43,7 +43,8 @@ class Survey(NamedTuple):
     def is_replaced(self) -> bool:
         """True if the change replaces the ready pods.
 
-        If a pod has its revision, the change is a rollback, or the rollout has begun.
+        It does not if a pod has the change's revision already. Then the change is a
+        rollback, or its rollout has begun.
         """
         return bool(self.ready) and not any(pod.has_revision for pod in self.ready)
 
@@ -61,7 +62,7 @@ def survey(change: Change) -> Survey:
 
 
 def _probe(change: Change, address: str) -> ReadyPod | None:
-    """Try both schemes, as the upgrade may be the one that turns TLS on or off."""
+    """Probe one pod by https and http, as this upgrade may turn TLS on or off."""
     tls = client_tls.as_operator(client_tls.unverified())
     for connection in (
         http.client.HTTPSConnection(address, PORT, timeout=EACH_TIMEOUT_S, context=tls),

@@ -1,4 +1,4 @@
-"""Reads and changes the text of a systemd EnvironmentFile. Pure."""
+"""Parses and edits the text of a systemd EnvironmentFile, without I/O."""
 
 import re
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ _QUOTED = re.compile(r"""(["'])(.*)\1""")
 
 
 def parse(text: str) -> dict[str, str]:
-    """Return the variables. The last line with a name counts, as for systemd."""
+    """Return the variables. As in systemd, the last assignment of a name wins."""
     variables = {}
     for name, written in _ASSIGNMENT.findall(text):
         value = written.replace("\\\n", "").strip()

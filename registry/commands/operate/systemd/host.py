@@ -1,4 +1,4 @@
-"""The machine that is set up: its files, its programs, and what a unit can see."""
+"""Access to the machine being set up: its files, programs and file permissions."""
 
 import os
 import pwd
@@ -38,7 +38,7 @@ class Account(NamedTuple):
 
 
 class Call(NamedTuple):
-    """A program to run; without ``account`` as the present user."""
+    """A program to run, as ``account``, or as the current user if that is None."""
 
     words: Sequence[str]
     settings: Mapping[str, str] = {}
@@ -85,7 +85,8 @@ class Host:
     root: Path
     is_root_user: bool
     program: Path
-    # Samples of what the program loads: the interpreter, its library, and packages.
+    # Sample files that the program loads, to check that the unit can read them: the
+    # interpreter, its standard library, and packages.
     loaded_files: Sequence[Path]
     runner: Callable[[Call], tuple[int, str]]
     sleep: Callable[[float], None]
@@ -131,7 +132,10 @@ class Host:
                 raise CommandFailed(problem).with_hint(REINSTALL)
 
     def obstacle(self, path: Path, account: Account | None) -> str:
-        """Say why a unit could not read a path. No ``account`` means a new user."""
+        """Say why a unit could not read a path, or return "" if it could.
+
+        ``account`` is None for a user that has not been created yet.
+        """
         if not path.exists():
             return "it does not exist"
         target = path.resolve()
@@ -161,7 +165,8 @@ class Host:
     def packaged(self, name: str) -> bytes:
         """Return a unit or the wrapper, with the path of this environment's program."""
         text = (FILES / name).read_text().replace(PROGRAM_IN_FILES, str(self.program))
-        # These lines name pages in a checkout, which this machine need not have.
+        # Drop the Documentation= lines: they point into a checkout, which may not be
+        # here.
         return re.sub(r"(?m)^Documentation=.*\n", "", text).encode()
 
     def install_units(self, *names: str) -> None:
@@ -181,7 +186,7 @@ def _is_readable(path: Path, account: Account | None) -> bool:
 
 
 class Credential(NamedTuple):
-    """A file of the operator, where it is installed, and the setting that names it."""
+    """A credential file: its setting, its source, and where it is installed."""
 
     setting: str
     source: Path
@@ -193,7 +198,7 @@ class Credential(NamedTuple):
 
 
 def sources_of(credentials: Sequence[Credential]) -> dict[str, str]:
-    """Return the settings for a trial before the files are installed."""
+    """Return settings that name the source files, for a test before installing."""
     if missing := {str(one.source) for one in credentials if not one.source.is_file()}:
         raise WrongSetting(f"no such file: {', '.join(sorted(missing))}")
     return {one.setting: str(one.source.absolute()) for one in credentials}
@@ -208,7 +213,7 @@ def read_settings(path: Path) -> str:
 
 
 def write_settings(path: Path, text: str) -> None:
-    """Keep the owner and mode of an existing file, as it may hold a password."""
+    """Write a settings file. It may hold a password, so keep its owner and mode."""
     mode = 0o644
     owner: Account | None = None
     if path.exists():

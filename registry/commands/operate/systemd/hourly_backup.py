@@ -1,4 +1,4 @@
-"""Installs the hourly backup, once a first snapshot has proved its settings."""
+"""Installs the hourly backup, after a first snapshot has shown that it works."""
 
 import os
 from pathlib import Path
@@ -24,18 +24,19 @@ from registry.commands.printing.output import say
 
 SERVICE, TIMER = "service-registry-backup.service", "service-registry-backup.timer"
 BACKUPS = "var/backups/service-registry"
-SAVE_S = 30 * 60.0  # The same time-out as TimeoutStartSec= of the service.
+SAVE_S = 30 * 60.0  # The same timeout as the service's TimeoutStartSec=.
 _FAILURES = {one.exit_code: one for one in (CommandFailed, WrongSetting, Unavailable)}
 
 
 def install(
     host: Host, url: str | None, token_file: Path | None, ca_file: Path | None
 ) -> None:
-    """Settings that cannot save a snapshot never replace the former ones."""
+    """Install the backup units. If a test snapshot fails, the old settings stay."""
     host.require_systemd(SERVICE, TIMER)
     # The service runs as root, but without the capability to read every file.
     host.require_usable_program(Account(os.geteuid(), os.getegid()))
-    # The name must not be ca.pem, which a replica on this machine trusts for its peers.
+    # Do not install the CA as ca.pem: a replica on this machine trusts that file for
+    # its peers.
     given = (
         (FILE_SETTING, token_file, "backup.token"),
         (CA_SETTING, ca_file, "backup-ca.pem"),
@@ -55,7 +56,7 @@ def install(
         credential.install()
     write_settings(file, text)
     host.install_units(SERVICE, TIMER)
-    # The service has fewer rights than this command, so try it, too.
+    # The service has fewer permissions than this command, so test it, too.
     if host.runner(Call(("systemctl", "start", SERVICE), deadline_s=SAVE_S))[0] != 0:
         raise host.failure_of(SERVICE, f"{SERVICE} fails, so no timer was enabled")
     host.run("systemctl", "enable", "--now", TIMER)

@@ -34,8 +34,9 @@ WRAPPER = "usr/local/bin/registry"
 NODE_ID, PEERS = "SERVICE_REGISTRY_NODE_ID", "SERVICE_REGISTRY_PEERS"
 READ_REPLICA = "SERVICE_REGISTRY_READ_REPLICA"
 START_S = 60
-# A replica first reports before it reads its disk, which may still fail. Its second
-# report comes 5 s later.
+# How long a replica must stay up to count as started. It first reports its status to
+# systemd before it reads its disk, which may still fail. Its second report comes 5 s
+# later.
 STEADY_S = 6
 POLLS_PER_S = 2
 # The setting, the name in --credentials, the installed name, and its mode.
@@ -74,7 +75,8 @@ def install(
         raise CommandFailed(f"the service could not use its credentials: {why}")
     text = environment_file.updated(text, {**changes, **targets_of(credentials)})
     trial = of_unit | environment_file.parse(text) | sources_of(credentials)
-    # Only root can read new credentials, or make the data directory.
+    # Check as root if there are new credentials or no data directory yet, as only root
+    # can read or create those. Otherwise check as the service's user.
     _check_settings(host, trial, account if data.exists() and not credentials else None)
     if folder is not None:
         _check_advertised_name(load(trial, directory=host.root).config)
@@ -84,7 +86,8 @@ def install(
         options = ("--system", "--user-group", "--shell", "/usr/sbin/nologin")
         host.run("useradd", *options, "--home-dir", str(data), USER)
         account = _account(host)
-    # systemd would make it at the first start, but a restore needs it before.
+    # systemd would create the data directory at the first start, but a restore needs it
+    # earlier.
     make_folder(data, 0o700, account)
     for credential in credentials:
         credential.install(account)
@@ -129,7 +132,7 @@ def _require_members(changes: Mapping[str, str]) -> None:
 
 
 def _check_wrapper(host: Host) -> None:
-    """The wrapper may replace a former wrapper or a link to our program, no more."""
+    """Refuse to overwrite anything but an old wrapper or a link to our program."""
     path = host.root / WRAPPER
     if path in (host.program, host.program.resolve()):
         problem = f"the program is {path}, where a script that calls it must go"
@@ -150,7 +153,7 @@ def _check_same_replica(former: Mapping[str, str], node_id: str) -> None:
 
 
 def _check_same_cluster(former: Config, new: Config, file: Path) -> None:
-    """Refuse options that would cut a replica with data off from its cluster."""
+    """Refuse options that would disconnect a replica with data from its cluster."""
     if not any(Path(former.cluster.data_dir).glob("wal-*")):
         return
     if dropped := sorted(former.cluster.peers.keys() - new.cluster.peers.keys()):
@@ -230,7 +233,7 @@ def _steady_status(host: Host) -> str:
         good_polls = good_polls + 1 if state.is_active and state.status else 0
         if good_polls > STEADY_S * POLLS_PER_S:
             return state.status
-        # The first process to end may still have had the former settings.
+        # Allow one restart, as the first process to exit may have had the old settings.
         if state.restarts >= before + 2:
             problem = "the replica is installed, but fails; systemd keeps trying"
             raise host.failure_of(UNIT, problem)

@@ -1,4 +1,4 @@
-"""Asks the routes under /tokens, and judges whether a write holds at every replica."""
+"""Sends requests to /tokens, and checks that a write is in force at every replica."""
 
 from http import HTTPStatus
 
@@ -10,7 +10,8 @@ from registry.errors import UnknownTokenName
 from registry.support.wording.enumerations import listed
 from registry.wire.tokens import TokenList, TokensConfirmed, TokenWritten
 
-# A replica waits some seconds for silent members, before and after a write.
+# This is long because a replica waits some seconds for unresponsive members, before and
+# after a write.
 TIMEOUT_S = 20.0
 TOO_OLD = (
     "this replica is too old to keep tokens in the cluster: upgrade all replicas to"
@@ -69,7 +70,10 @@ def gaps(write: TokensConfirmed) -> list[str]:
 
 
 def require_everywhere(write: TokenWritten, danger: str) -> None:
-    """Raise CommandFailed, which begins with ``danger``, if a write has ``gaps``."""
+    """Raise CommandFailed if a write is not in force at every replica.
+
+    ``danger`` is the first line of the error.
+    """
     lines = gaps(write)
     if others := listed(write.also_admitted_as):
         lines.append(f"the cluster still admits it as {others}, by a pattern")

@@ -45,7 +45,10 @@ def _expires[F: Callable[..., object]](default: str) -> Callable[[F], F]:
 
 
 class _Period(Seconds):
-    """Needs a unit: people who write 90 mean days, and would lock their clients out."""
+    """A duration that needs a unit.
+
+    A user who writes 90 means days, and 90 seconds would lock their clients out.
+    """
 
     def convert(self, value: Any, *where: Any, **named: Any) -> Any:
         if scalars.number(value) or scalars.seconds(value) is None:
@@ -65,7 +68,10 @@ ID = click.option("--id", help="Only this one of the name's entries, as listed."
 def _or_in_file[F: Callable[..., object]](
     act: Callable[..., object], *takes: str
 ) -> Callable[[F], F]:
-    """Add TOKENS_FILE. If it is given, ``act`` runs with the options that it takes."""
+    """Add the optional argument TOKENS_FILE to a command.
+
+    If it is given, ``act`` runs instead of the command, with the options in ``takes``.
+    """
 
     def decorate(in_cluster: F) -> F:
         @wraps(in_cluster)
@@ -310,7 +316,10 @@ def review(url: str, output: str) -> None:
 
 
 def _refuse_empty() -> None:
-    """An empty --id would mean all entries, and an empty right would stay as it is."""
+    """Reject empty option values, which usually come from an unset variable.
+
+    An empty --id would mean all entries, and an empty permission would stay unchanged.
+    """
     context = click.get_current_context()
     for option in context.command.params:
         if context.params[option.name] in ("", ("",)):
@@ -325,7 +334,10 @@ def _named(given: dict[str, Any]) -> dict[str, Any]:
 def _with_new_secret(
     url: str, output: str, name: str, body: dict[str, Any], *segments: str
 ) -> TokenWritten:
-    """The secret is made here, so a retry at another replica makes no second token."""
+    """Create a secret, store it in the cluster, and print it.
+
+    It is made here, so that a retry at another replica creates no second token.
+    """
     require_stdout()
     secret = {"secret": mint(for_cluster=True)[0]}
     remedy = f"{to_copy('token', 'rotate', '--name', name)} prints another secret"

@@ -1,4 +1,4 @@
-"""What `registry token` does with a TOKENS_FILE. It asks no replica."""
+"""The `registry token` commands for a TOKENS_FILE. They contact no replica."""
 
 import os
 import re
@@ -20,13 +20,13 @@ from registry.http.access.token_file import Tokens, read_tokens
 from registry.support.wording.enumerations import listed
 
 MAX_NAMED = 10
-# The file of a folder to which `create` adds.
+# If TOKENS_FILE is a folder, `create` adds to this file in it.
 FILE_IN_FOLDER = "tokens.toml"
 NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/operations/backups.md#the-token-for-backups"
 )
-# How the reader of the file begins a mistake of a new entry.
+# Matches the start of the file parser's error messages about a new entry.
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
@@ -75,7 +75,7 @@ def create(
 
 
 def _of_option(mistake: str, name: str) -> str:
-    """Word a mistake of the new entry with its option: the user has written no file."""
+    """Reword a parser error to name the option, as the user wrote no file."""
     if '"' in name or "\\" in name:
         return "--name may have no double quote and no backslash"
     if found := _IN_ENTRY.match(mistake):
@@ -87,12 +87,12 @@ def _of_option(mistake: str, name: str) -> str:
 
 
 def _is_given(tokens: Tokens, right: Right) -> bool:
-    """True if an entry lists something for a right."""
+    """True if any entry grants this permission for some name."""
     return any(grant.services[right] for grant in tokens.grants)
 
 
 def _snapshot_readers(tokens: Tokens) -> str:
-    """Name the clients that get snapshots and are no administrators."""
+    """Name the tokens that may save snapshots only because they may discover all."""
     grants = (g for g in tokens.grants if g.backs_up_by_discover)
     return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
 
@@ -119,7 +119,9 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
             f"{name} has several tokens now; `remove` removes all of them, and"
             " `remove --keep-newest` the others"
         )
-    if file in texts and b"\0" in file.read_bytes():  # UTF-16, from shells of Windows.
+    # The file is UTF-16, as Windows shells write it, so rewrite it instead of
+    # appending.
+    if file in texts and b"\0" in file.read_bytes():
         _replace(file, texts[file] + entry)
     else:
         _append(file, entry)
@@ -138,7 +140,7 @@ def list_tokens(tokens_file: Path) -> None:
         kind = "group " if entry.kind == "group" else ""
         known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
-    # Scripts read the columns above, so these appear only in a file that uses them.
+    # Scripts parse the columns above, so add further ones only if the file uses them.
     further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
     further += [right for right in (Right.LOCK, Right.LINK) if _is_given(found, right)]
     columns += [right.replace("_", " ") for right in further]

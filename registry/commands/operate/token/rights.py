@@ -1,4 +1,4 @@
-"""The options for a token's rights, in a file and in the cluster."""
+"""The options for a token's permissions, in a file and in the cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -12,7 +12,7 @@ from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
 from registry.support.names.prefix_patterns import prefix_of
 from registry.support.parsing.text_files import toml_texts
 
-# The field of each option, with the value that takes it away.
+# The field of each option, with the value that removes the permission.
 CLEARED: dict[str, object] = {
     **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
     Right.BACKUP: False,
@@ -81,7 +81,7 @@ def rights_options[F: Callable[..., object]](command: F) -> F:
 
 
 class RefusesExpandedStars(click.Command):
-    """A shell replaces an unquoted * by the names of the files in its folder."""
+    """A command that rejects an unquoted *, which the shell expands to file names."""
 
     allow_extra_args = True
 
@@ -101,7 +101,7 @@ class RefusesExpandedStars(click.Command):
 
 
 def require_a_right() -> None:
-    """Raise WrongSetting if the command line names no right."""
+    """Raise WrongSetting if the command line names no permission."""
     if not any(click.get_current_context().params[right] for right in Right):
         raise WrongSetting(
             "the token needs a right: --register, --discover, … or --admin"
@@ -109,14 +109,14 @@ def require_a_right() -> None:
 
 
 def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Right, Sequence[str]]:
-    """Return what the options list for each right."""
+    """Return the patterns that the options give for each permission."""
     names = {right: items(",".join(given[right])) for right in PER_NAME}
-    # A comma may be part of a key, as in Spring's config/shop,prod/.
+    # Do not split keys at commas, as a key may contain one: Spring's config/shop,prod/.
     return {**names, **{right: given[right] for right in PER_KEY}}
 
 
 def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
-    """A pattern without a star is often meant as a folder."""
+    """Warn of key patterns without a star, which are often meant as folders."""
     keys = dict.fromkeys(key for right in PER_KEY for key in given[right])
     for key in keys:
         if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in keys:

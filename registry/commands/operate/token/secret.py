@@ -13,7 +13,7 @@ _PRINTED = f"{__name__}.printed"
 
 
 def require_stdout() -> None:
-    """Raise WrongSetting before a token is made that nobody would get."""
+    """Raise WrongSetting if stdout is closed, as a new token would be lost."""
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
 
@@ -30,10 +30,11 @@ def print_secret(text: str, remedy: str) -> None:
 
 
 def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
-    """Let each failure say whether the file after `>` has the new secret.
+    """Add a hint to each failure that says whether the new secret was printed.
 
-    A secret that the cluster has not confirmed is not printed. A running library keeps
-    its token while the file is empty, but it would switch to a wrong one.
+    The user may have redirected stdout to the token's file. A secret that the cluster
+    has not confirmed is never printed: a running client keeps its token while the file
+    is empty, but it would switch to a wrong one.
     """
 
     @wraps(command)

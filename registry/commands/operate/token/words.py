@@ -1,4 +1,4 @@
-"""The cluster's tokens as people read them. Times are in UTC."""
+"""Formats the cluster's tokens for people. Times are in UTC."""
 
 from collections import Counter
 
@@ -12,7 +12,7 @@ _KNOWN_BY = ("certificate", "service_account", "subject", "group", "issuer")
 
 
 def print_list(found: TokenList) -> None:
-    """Write a row for each entry, and say what the rows lack."""
+    """Print a row for each entry, and notes if the list may be incomplete."""
     counts = Counter((one.name, one.source) for one in found.tokens)
     rows = [
         (
@@ -35,7 +35,7 @@ def print_list(found: TokenList) -> None:
 
 
 def described(one: Token) -> str:
-    """Return the rights and the expiry of an entry."""
+    """Return the permissions and the expiry of an entry."""
     return f"{_rights(one)}; expires: {one.expires_at or 'never'}"
 
 
@@ -43,7 +43,8 @@ def _rights(one: Token, *, with_id: bool = False) -> str:
     words = [f"id={one.id}"] if with_id else []
     for field in (*_KNOWN_BY, *CLEARED):
         value, label = getattr(one, field), field.replace("_", "-")
-        # Without `report`, an entry may report on what it may discover.
+        # Show an empty `report`, as it differs from a missing one, which defaults to
+        # `discover`.
         if isinstance(value, tuple) and (value or field == "report"):
             words.append(f"{label}={', '.join(map(as_word, value)) or '(none)'}")
         elif value:
@@ -52,7 +53,7 @@ def _rights(one: Token, *, with_id: bool = False) -> str:
 
 
 def _last_use(one: Token, since: str | None) -> str:
-    """The record of uses is complete only from ``since`` on."""
+    """Format a token's last use. Uses are fully recorded only from ``since`` on."""
     if used := one.last_used_at:
         return f"{used[:13]}h" if since and used >= since else f"{_day(used)} or later"
     if since is None:

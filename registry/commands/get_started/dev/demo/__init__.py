@@ -5,6 +5,6 @@
                                   +-- the customers
                                   +-- `registry canary --steps`, during a release
 
-``layout`` says what the shop consists of, and ``programs`` is its code. ``actions`` has
-what the keys do. Only ``launcher`` and ``programs`` may import aiohttp.
+``layout`` says what the shop consists of, and ``programs`` is its code. ``actions``
+handles the key presses. Only ``launcher`` and ``programs`` may import aiohttp.
 """

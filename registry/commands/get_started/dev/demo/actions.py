@@ -1,4 +1,4 @@
-"""Opens the shop, and does what the keys ask for.
+"""Starts the demo shop, and runs the action for each key press.
 
 An action may take a while, so it is a generator. The main loop resumes it after each
 poll of the cluster. It yields what to tell the user, or None while it waits.
@@ -38,15 +38,15 @@ from registry.wire.states import HealthState
 
 OPEN_WITHIN_S = 90.0
 WAIT_S = 30.0
-# On a busy machine, a poll may get no answer. An action waits this long for an answer.
+# On a busy machine, a poll may get no response. An action waits this long for one.
 ANSWER_S = 3.0
-# The release ends by itself, at the latest when it has tried to roll back for a while.
+# An upper limit only: `registry canary` exits by itself, even if its rollback fails.
 RELEASE_WITHIN_S = 600.0
 RELEASE_OPTIONS = ("--steps", "25,50", "--every", "30s")
 
 
 class Message(NamedTuple):
-    """What has happened, and what to do to see it."""
+    """An event to show to the user, and a hint on how to observe it."""
 
     event: str
     advice: str = ""
@@ -61,7 +61,7 @@ NO_LEADER = Message(
 
 
 class Demo:
-    """The replicas and the shop, and what was last seen of them."""
+    """Controls the replicas and the shop, and holds their state from the last poll."""
 
     def __init__(self, cluster: DevCluster, processes: Processes, folder: Path) -> None:
         self.replicas: Sequence[MemberState] = ()
@@ -85,7 +85,7 @@ class Demo:
         self._processes.refresh()
 
     def open(self) -> Action:
-        """Raises CommandFailed if the shop does not come up."""
+        """Start the shop. Raises CommandFailed if it does not come up."""
         yield Message("Starting the replicas and the shop …")
         for condition, then in (
             (lambda: is_ready(self.replicas), self._instances),
@@ -229,14 +229,14 @@ class Demo:
             yield self._when_back("Everything is running.")
             return
         yield Message("Bringing everything back …")
-        # At SIGTERM the command rolls its release back.
+        # On SIGTERM, `registry canary` rolls its release back.
         yield from self._stop(release)
         yield from self._stop(bad)
         if (yield from _until(lambda: is_ready(self.replicas) and self._is_whole())):
             yield self._when_back("Everything is back.")
 
     def _when_back(self, event: str) -> Message:
-        """Explain why a service can be down although all of its instances run."""
+        """Make the final message. Recent failures can keep a restored service down."""
         troubled = [
             name
             for name, row in self.shop.rows.items()
@@ -264,7 +264,7 @@ class Demo:
         return [one for one in every if self._is_running(one)]
 
     def _is_releasing(self) -> bool:
-        """Also true while the bad version has started, and is not listed yet."""
+        """True during a release, and while the bad version is not yet listed."""
         if self._release is not None:
             return True
         bad = self._bad
@@ -310,7 +310,7 @@ KEYS = {
 
 
 def outcome_in(output: str) -> str:
-    """Return the line in which `registry canary --steps` says how it has ended."""
+    """Return the line of `registry canary --steps` that reports the outcome."""
     lines = output.splitlines() or ["The release has ended without a word."]
     errors = (line for line in lines if line.startswith("Error: "))
     return next(errors, lines[-1]).removeprefix("Error: ")
@@ -319,7 +319,7 @@ def outcome_in(output: str) -> str:
 def _until(
     condition: Callable[[], bool], within_s: float = WAIT_S
 ) -> Generator[None, None, bool]:
-    """Check the condition after each poll. Return False at the time-out."""
+    """Check the condition after each poll. Return False on timeout."""
     deadline_s = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline_s:

@@ -13,7 +13,7 @@ _MAX_READ_BYTES = 4096
 
 
 class Keyboard:
-    """As a context manager it gives the terminal its former modes back."""
+    """Reads key presses. As a context manager, it restores the terminal's modes."""
 
     def __init__(self, keys: str, descriptor: int = 0) -> None:
         self._keys = keys
@@ -32,7 +32,7 @@ class Keyboard:
                 termios.tcflush(self._descriptor, termios.TCIFLUSH)
 
     def read(self, timeout_s: float) -> str:
-        """Return the known keys that come within this time; often there is none."""
+        """Return the known keys that are pressed within this time, often none."""
         if self._has_ended or self._is_in_background():
             time.sleep(timeout_s)
             return ""
@@ -45,18 +45,22 @@ class Keyboard:
             typed = ""
         self._has_ended = not typed
         known = "".join(key for key in typed if key in self._keys)
-        # A command that is pasted into the wrong terminal must not kill anything.
+        # Ignore input with other characters, so that a command pasted by mistake kills
+        # nothing.
         return "" if self._is_terminal and known != typed.strip() else known
 
     def _is_in_background(self) -> bool:
-        """The system stops a background job that reads or changes its terminal."""
+        """True for a background job, which would be stopped if it used the terminal."""
         try:
             return os.tcgetpgrp(self._descriptor) != os.getpgrp()
-        except OSError:  # It is not the terminal that controls this process.
+        except OSError:  # The descriptor is not this process's controlling terminal.
             return False
 
     def _end_line_editing(self) -> None:
-        """Checked before each read, as a shell sets its own modes after ctrl-Z."""
+        """Turn line editing off.
+
+        Called before each read, as ctrl-Z resets the modes.
+        """
         if not self._is_terminal:
             return
         modes = termios.tcgetattr(self._descriptor)

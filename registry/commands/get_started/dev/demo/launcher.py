@@ -1,4 +1,4 @@
-"""The process that forks the programs of the shop; ``processes`` starts and asks it.
+"""The process that forks the shop's programs. ``processes`` starts and controls it.
 
 It imports the libraries once. So the programs start at once, and share most of their
 memory. It has no thread and no event loop, which makes a fork safe.
@@ -40,7 +40,10 @@ class Launcher:
         self._hangs = mmap.mmap(-1, 1)
 
     def obey(self, order: Order) -> Running:
-        """No signal hits another process, as a pid is not reused before we reap it."""
+        """Carry out an order.
+
+        Signals are safe: a pid is not reused until we reap it.
+        """
         self._hangs[0] = order.hangs
         for name in order.stop:
             if name in self._pids:
@@ -94,7 +97,7 @@ class Launcher:
 
 def main() -> None:
     launcher = Launcher()
-    client_tls.system_https()  # Read once, instead of in each fork.
+    client_tls.system_https()  # Load the CA certificates once, instead of in each fork.
     gc.freeze()  # Otherwise the collector of each fork would copy the shared pages.
     try:
         for line in sys.stdin.buffer:

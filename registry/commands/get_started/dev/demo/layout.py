@@ -46,7 +46,7 @@ SERVICES = {
         "team-payments", "1.9.0", (0, 2),
         {"/": ("registry://stock/", "registry://payments/")},
     ),
-    # It has one instance, so the loss of the last host is an outage.
+    # payments has only one instance, so that killing the third host causes an outage.
     "payments": DemoService(
         "team-payments", "4.0.2", (2,), {"/": ("registry://ledger;tag=leader/",)}
     ),
@@ -61,7 +61,7 @@ WITH_CANARY, CANARY_VERSION, CANARY_PCT = "shop", "2.1.0", 10
 # The service that gets a bad version. One service can have only one release at a time.
 WITH_BAD_VERSION, BAD_FAILURE_RATIO = "catalog", 0.3
 
-# The service that can be made to hang. It is at the end of two chains.
+# The service that can be made to hang. Two call chains end at it.
 HANGING = "stock"
 
 
@@ -104,7 +104,7 @@ Program = DemoInstance | Customers | Command
 def choose_hosts() -> tuple[str, ...]:
     """Return three hosts that all lead to this machine.
 
-    Linux answers at every address of 127.0.0.0/8, so any client can call the shop, also
+    Linux listens on every address of 127.0.0.0/8, so any client can call the shop, also
     through DNS and xDS. macOS has only 127.0.0.1. There the hosts are names, which the
     shop resolves by itself, as curl and browsers do.
     """
@@ -123,7 +123,7 @@ def address_of(host: str) -> str:
 
 
 def instances(hosts: tuple[str, ...]) -> list[DemoInstance]:
-    """Return the instances of the undisturbed shop."""
+    """Return the shop's normal instances, without a bad version."""
     regular = [
         DemoInstance(name, service.version, hosts[at], ZONES[at])
         for name, service in SERVICES.items()
@@ -133,7 +133,7 @@ def instances(hosts: tuple[str, ...]) -> list[DemoInstance]:
 
 
 def bad_instance(hosts: tuple[str, ...], attempt: int) -> DemoInstance:
-    """Each attempt has a new version, so that it is judged by its own calls."""
+    """Make a bad instance. Each attempt gets a new version, for a fresh verdict."""
     version = f"1.5.{attempt}"
     return DemoInstance(
         WITH_BAD_VERSION, version, hosts[0], ZONES[0], BAD_FAILURE_RATIO

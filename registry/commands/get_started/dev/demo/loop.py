@@ -55,9 +55,9 @@ def show_demo(
 def _moments(
     demo: Demo, processes: Processes, keyboard: Keyboard, stop: threading.Event
 ) -> Iterator[Moment]:
-    """Yield the state after each poll. Keys wait until the shop is open.
+    """Yield the state after each poll.
 
-    Each key then gets a fresh poll.
+    Key presses are queued until the shop is open. Then one is handled after each poll.
     """
     calls, keys = RecentCalls(), deque[str]()
     actions: list[Action] = [demo.open()]

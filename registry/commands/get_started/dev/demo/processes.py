@@ -15,7 +15,7 @@ from registry.commands.get_started.dev.cluster import STOP_S, without_settings
 from registry.commands.get_started.dev.demo.layout import Program
 from registry.commands.module_command import module_command
 
-# The first answer waits for the launcher's imports.
+# This is long because the launcher imports its libraries before its first reply.
 ANSWER_TIMEOUT_S = 60.0
 
 
@@ -30,7 +30,7 @@ class Order(msgspec.Struct, frozen=True):
 
 
 class Running(msgspec.Struct, frozen=True):
-    """The answer to each order: the pids by name, and all requests of the customers."""
+    """The launcher's reply to an order: pids by name, and the request totals."""
 
     pids: dict[str, int] = {}
     succeeded: int = 0
@@ -38,11 +38,14 @@ class Running(msgspec.Struct, frozen=True):
 
 
 class Processes:
-    """As a context manager it leaves no process behind. Methods raise CommandFailed."""
+    """Controls the launcher. Its methods raise CommandFailed.
+
+    As a context manager, it leaves no process behind.
+    """
 
     def __init__(self, settings: Mapping[str, str], log: Path) -> None:
         self.running = Running()
-        # The next order passes it on.
+        # Whether the service ``HANGING`` should hang. Sent with every order.
         self.hangs = False
         self._log = log
         with log.open("wb") as output:
@@ -60,7 +63,8 @@ class Processes:
 
     def __exit__(self, *_exc: object) -> None:
         try:
-            # This closes its stdin.
+            # ``communicate`` closes the launcher's stdin, which makes it kill its
+            # programs.
             with suppress(subprocess.TimeoutExpired):
                 self._launcher.communicate(timeout=STOP_S)
         finally:
@@ -68,7 +72,7 @@ class Processes:
             self._launcher.wait()
 
     def is_running(self, program: Program) -> bool:
-        """Tell if the program was running at the last order or ``refresh``."""
+        """True if the program was running at the last order or ``refresh``."""
         return program.name in self.running.pids
 
     def refresh(self) -> None:

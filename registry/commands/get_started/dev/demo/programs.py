@@ -29,7 +29,8 @@ from registry.commands.get_started.dev.demo.layout import (
 from registry.support.outbound import client_tls
 
 CALL_TIMEOUT_S = 5.0
-# What each customer asks for, and the pause after each answer: 20 requests a second.
+# Each customer's path, and its pause in seconds after a response. Together they send 20
+# requests a second.
 CUSTOMERS = (*[("/browse", 0.25)] * 4, *[("/buy", 0.5)] * 2)
 
 
@@ -102,7 +103,7 @@ class _Server:
 
 
 async def serve(instance: DemoInstance, hangs: Callable[[], bool]) -> None:
-    """Run an instance until its process ends. ``hangs`` tells if `s` was pressed."""
+    """Run an instance until its process ends. ``hangs()`` is true after key `s`."""
     service = SERVICES[instance.service]
     expected = len(service.hosts) + (instance.service == WITH_CANARY)
     listener = socket.create_server((address_of(instance.host), 0))
@@ -130,7 +131,7 @@ async def serve(instance: DemoInstance, hangs: Callable[[], bool]) -> None:
 
 
 async def shop(count: Callable[[bool], None]) -> None:
-    """Send requests until the process ends; ``count`` learns if each has succeeded."""
+    """Send requests until the process ends. Calls ``count`` with each outcome."""
     async with (
         AsyncRegistry(caller="customers") as registry,
         _session(registry) as services,

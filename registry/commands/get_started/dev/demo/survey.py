@@ -1,4 +1,7 @@
-"""Asks the registry about the shop. The demo shows only what the registry answers."""
+"""Queries the registry about the shop.
+
+The demo shows only what the registry reports.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -25,17 +28,17 @@ UNKNOWN = "unknown"
 
 
 class Row(NamedTuple):
-    """One service."""
+    """One service's row in the demo's table."""
 
     state: str = UNKNOWN
     listed: int | None = None
-    # Its problem, its release or its leader.
+    # A text about the service's problem, its release or its leader.
     note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The shop at one moment. It is empty if the registry has not answered."""
+    """The shop at one moment. It is empty if the registry has not responded."""
 
     rows: Mapping[str, Row] = field(default_factory=dict)
     # The host of the instance that leads ``ELECTING``; empty if none does.

@@ -32,7 +32,7 @@ from registry.commands.printing.output import plain
 TITLE = "service-registry, a demo shop on three replicas   "
 RECENT_S = 5
 MEANINGS = {key: one.meaning for key, one in KEYS.items()} | {QUIT: "quit"}
-# The keys as the screen arranges them.
+# The keys of the on-screen legend, one string for each column.
 KEY_COLUMNS = ("ihs", "le", "br")
 
 
@@ -53,7 +53,7 @@ class Calls(NamedTuple):
 
 
 class RecentCalls:
-    """Turns the totals into the numbers of the last seconds."""
+    """Turns running totals into the counts of the last RECENT_S seconds."""
 
     def __init__(self) -> None:
         self._totals: deque[tuple[float, Running]] = deque()
@@ -92,12 +92,12 @@ class DemoView:
     now: Moment
     before: Moment
     setup: ClientSetup
-    # It holds the exports of ``setup``, for which the screen has no room.
+    # A file with the exports of ``setup``, as they do not fit on the screen.
     settings_file: Path
     log_tail: LogTail
 
     def screen(self, width: int, height: int) -> RenderableType:
-        """Draw it. Empty lines are left out if the terminal is too low for them."""
+        """Draw the demo. Blank lines are left out if the terminal is too short."""
         now = self.now
         event, advice = now.message
         sections = [
@@ -119,7 +119,7 @@ class DemoView:
         return Group(*lines)
 
     def lines(self) -> list[str]:
-        """Return what has changed."""
+        """Return lines about what has changed since the previous poll."""
         now, before = self.now, self.before
         lines = [] if before.replicas else [f"logs: {self.settings_file.parent}"]
         lines += changed_members(now.replicas, before.replicas, self.log_tail)
