@@ -1,8 +1,8 @@
 """The protocols that a replica speaks: our own API, and those of other registries.
 
-Each has one folder and one line in ``PROTOCOLS``, and imports no other one. A protocol
-only translates: all of them call the same use cases. What several share stands beside
-their folders.
+Each protocol has one folder and one line in ``PROTOCOLS``, and imports no other
+protocol. A protocol only translates: all of them call the same use cases. Code that
+several protocols share is in the modules next to their folders.
 """
 
 from collections.abc import Callable
@@ -28,7 +28,7 @@ PROTOCOLS: tuple[Callable[[Context], Frontend], ...] = (
 
 
 def known_ids(registration: Registration) -> tuple[str, ...]:
-    """Return the ids of a registration besides ours: its client's own id first."""
+    """Return a registration's ids other than ``service_id``, the client's id first."""
     if not registration.annotations:
         return ()
     original = stored.original_of(registration)

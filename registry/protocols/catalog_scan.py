@@ -1,11 +1,11 @@
-"""Goes through a restored catalog in the background."""
+"""Scans a restored catalog in the background."""
 
 import asyncio
 from collections.abc import Callable, Sequence
 
 from registry.limits.budgets.pacer import SLICE, Lane
 
-# The items that are visited at once, so that a small catalog is never half known.
+# This many items are visited immediately, so a small catalog is scanned in one step.
 FIRST_ITEMS = 500
 
 
@@ -23,13 +23,13 @@ class CatalogScan[T]:
         return not self._left
 
     def begin(self, items: Sequence[T]) -> None:
-        """Replace the scan under way. The items are visited from the end."""
+        """Start a scan, replacing any scan in progress. The last item comes first."""
         self._left = list(items)
         self._step(FIRST_ITEMS)
         self._begun.set()
 
     async def run(self) -> None:
-        """Finish each scan that is begun, until cancelled."""
+        """Complete each scan that ``begin`` starts. Runs until cancelled."""
         while True:
             await self._begun.wait()
             self._begun.clear()

@@ -1,4 +1,4 @@
-"""What a protocol gets from its replica, and what the replica asks of it."""
+"""The interface between a replica and the protocols that it serves."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -35,13 +35,13 @@ from registry.routing.policies.policies import Policies
 from registry.routing.traffic.meter import TrafficMeter
 from registry.telemetry.activity import Activity
 
-# For so many clients, the function that counts their traffic is cached.
+# How many clients' traffic-counting functions are cached.
 MAX_CLIENTS = 4_096
 
 
 @dataclass(frozen=True, kw_only=True)
 class Context(ServerContext):
-    """All that a handler may use. Every protocol gets the same one."""
+    """Everything that a handler may use. All protocols share one instance."""
 
     watch: Watch
     hosts: HostAddresses
@@ -59,7 +59,7 @@ class Context(ServerContext):
     vitals: Callable[[], Vitals]
     # Returns the codes of problems outside of the cluster, for ``degraded``.
     problems: Callable[[], tuple[str, ...]]
-    # For a port of a protocol's own. Paths on the HTTP port are protected already.
+    # For protocols that open their own port. The HTTP port already has TLS.
     certificates: Certificates | None
 
     @cached_property
@@ -74,7 +74,7 @@ class Context(ServerContext):
 
     @cached_property
     def old_values(self) -> OldValues:
-        """The replaced values that long answers still need."""
+        """Tracks the replaced values that streamed responses still need."""
         return OldValues(self.keys)
 
     @cached_property
@@ -84,12 +84,12 @@ class Context(ServerContext):
 
     @cached_property
     def key_meter(self) -> KeyMeter:
-        """Tells how full the store of keys is."""
+        """Measures how full the key-value store is."""
         return KeyMeter(self.keys)
 
     @cached_property
     def token_meter(self) -> TokenMeter:
-        """Sums up the cluster's tokens."""
+        """Computes statistics about the cluster's tokens."""
         return TokenMeter(self, self.gate)
 
     @cached_property
@@ -117,7 +117,7 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
     said, token, address = client
 
     def add(service: str, *, calls: int, errors: int, **more: Any) -> None:
-        # A client that picks from its own list sends nothing but reports.
+        # Record a lookup too: a client that picks from its own list sends only reports.
         context.lookups.note_found((service, PICK, said, token), address)
         if errors + more.get("given_up", 0) < calls:
             context.reports.note_success(service, client)
@@ -127,40 +127,46 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
 
 
 class MemoryPool(Protocol):
-    """The clients of a protocol's own port, which must fit into the memory."""
+    """The connections on a protocol's own port, and the memory that they use."""
 
     connections: Holdings[Any]
     # In estimated bytes.
     memory: Holdings[Any]
 
     def shed(self, fitting_bytes: int) -> Iterator[None]:
-        """Keep to this size from now on; drop the rest in steps."""
+        """Limit the memory to this size from now on, and free the excess in steps."""
 
 
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
-    # The connections at the protocol's own ports. HTTP gets so many fewer, because all
-    # ports share the limit of open files.
+    # The connection limit for the protocol's own ports. It is subtracted from HTTP's
+    # limit, because all ports share the limit on open files.
     max_connections = 0
-    # It is set by ``start``. Only xDS has one.
+    # Set by ``start``. Only xDS has a pool.
     pool: MemoryPool | None = None
 
     def __init__(self, context: Context) -> None:
         self._context = context
 
     def mount(self) -> Mount | None:
-        """Return its paths on the HTTP port. It is called once, before the start."""
+        """Return the protocol's paths on the HTTP port.
+
+        Called once, before ``start``.
+        """
         return None
 
     async def start(self) -> None:
-        """Open its own ports, before the disk is read. Raises CannotListen."""
+        """Open the protocol's own ports, before the disk is read.
+
+        Raises CannotListen.
+        """
 
     async def run(self) -> None:
-        """Do its work in the background. If this raises, the replica stops."""
+        """Run the protocol's background work. If this raises, the replica stops."""
 
     async def stop(self) -> None:
-        """Close its ports. It is also called after a start that failed."""
+        """Close the protocol's ports. Also called after a failed ``start``."""
 
 
 class CannotListen(Exception):

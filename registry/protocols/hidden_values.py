@@ -1,11 +1,13 @@
-"""What becomes of `(hidden)` in a check that a client has read, and writes back.
+"""Restores the secrets of a check that a client writes back with `(hidden)` in it.
 
-1. The check gets the stored secrets back if it makes the same request of the same host
-   and port. So a writer cannot send a secret that it may not read to another target.
-2. Otherwise the check only connects to its port. A refusal would keep a living instance
-   off the lists, and without any check a dead one could stay there.
+1. The check gets the stored secrets back if it sends the same request to the same host
+   and port. So a writer cannot redirect a secret that it may not read to another
+   target.
+2. Otherwise the check becomes a TCP check of its port. Refusing the write would keep a
+   live instance unlisted, and dropping the check could keep a dead one listed.
 
-This happens before the log, so older replicas need not know of it.
+This happens before the command is written to the log, so older replicas need no support
+for it.
 """
 
 from collections.abc import Callable, Sequence
@@ -36,7 +38,8 @@ from registry.support.wording.redaction import (
 )
 from registry.wire.fields import invalid
 
-# A request is compared with so many of the newest registrations at its address.
+# A request is compared with at most this many of the newest registrations at its
+# address.
 MAX_AT_ADDRESS = 8
 _NOT_STORED = (
     f"has {HIDDEN} in place of a secret, and none is stored for this target, so only"
@@ -45,7 +48,7 @@ _NOT_STORED = (
 
 
 def is_written_back(sent: InstanceDescription) -> bool:
-    """True if one of its checks has `(hidden)` in place of a secret."""
+    """True if any check in ``sent`` has `(hidden)` in place of a secret."""
     if sent.check is None and not sent.checks:
         return has_hidden(sent.health_endpoint)
     paths = (path for _, path in _unnamed_probes(sent))
@@ -72,7 +75,7 @@ def formers_of(
 def checks_at_address(
     sent: RegistrationRequest, formers: Sequence[Registration]
 ) -> tuple[NamedCheck, ...]:
-    """Return the stored checks that would keep their targets in ``sent``."""
+    """Return the checks of those ``formers`` that have the same address as ``sent``."""
     address = canonical_host(sent.host), sent.port
     here = [one for one in formers if (canonical_host(one.host), one.port) == address]
     return tuple(check for one in here for check in one.checks)
@@ -110,7 +113,7 @@ def restored(
 
 
 def may_hold_secret(check: NamedCheck) -> bool:
-    """True if it has a part that answers leave out. A login has become a header."""
+    """True if a check has a part that responses omit. A login counts as a header."""
     has_header = any(name != PROBE_HEADER for name, _ in check.headers)
     return has_header or bool(check.body) or "?" in check.path
 
@@ -118,9 +121,10 @@ def may_hold_secret(check: NamedCheck) -> bool:
 def without_moved_secrets(
     request: RegistrationRequest, before: Registration, warn: Warn
 ) -> RegistrationRequest:
-    """Keep the secrets of checks that the client has not sent away from a new host.
+    """Prevent the secrets of stored checks from being sent to a new host.
 
-    Such a check is the stored object itself. One that was sent again is only equal.
+    This applies only to checks that the client did not send again. Such a check is the
+    stored object itself, while a check that was sent again is merely equal to it.
     """
     if canonical_host(request.host) == canonical_host(before.host):
         return request
@@ -137,13 +141,16 @@ def without_moved_secrets(
 
 
 def _names_secret(check: NamedCheck) -> bool:
-    """A check with only `?full=1` or `Accept` must go on seeing its page's errors."""
+    """True if a check has a body, or a header or URL part that looks secret.
+
+    A check with only `?full=1` or `Accept` must stay an HTTP check, to detect errors.
+    """
     has_header = any(is_secret_header(name) for name, _ in check.headers)
     return has_header or bool(check.body) or redact_url(check.path) != check.path
 
 
 def _unnamed_probes(one: InstanceDescription, first: str = "") -> list[tuple[int, str]]:
-    """Return their ports and paths, beginning with those of the field ``first``."""
+    """Return the port and path of each unnamed probe, the field ``first`` first."""
     endpoint = (one.port, one.health_endpoint)
     if (check := one.check) is None:
         return [endpoint]
@@ -165,7 +172,7 @@ def _usable_named(
         stored = _counterpart(check, former)
         if stored is None or restored_url(check.path, stored.path) != stored.path:
             continue
-        # Some answers leave out the headers and the body, so those count as hidden.
+        # Some responses omit the headers and the body, so absent ones count as hidden.
         body = stored.body if check.body in ("", HIDDEN) else check.body
         headers = _headers(check, stored)
         whole = replace(check, path=stored.path, headers=headers, body=body)
@@ -180,7 +187,7 @@ def _of_port(check: NamedCheck) -> NamedCheck:
 
 
 def _counterpart(check: NamedCheck, former: Registration) -> NamedCheck | None:
-    """Find a check by its id, or else by its page: a client need not send the id."""
+    """Find the stored check by id, or else by path, as clients may omit the id."""
     page = check.path.partition("?")[0]
     found = [one for one in former.checks if one.id == check.id] or [
         one for one in former.checks if one.path.partition("?")[0] == page

@@ -1,17 +1,18 @@
-"""The IP addresses of registered hosts, for protocols that cannot pass a name on.
+"""Resolves registered hosts to IP addresses, for protocols that cannot return names.
 
-``of`` never waits. A name is looked up when an instance with it is registered or
-changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
-each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
+``of`` never waits. A name is looked up when an instance with that host is registered or
+changes, and then periodically, to follow changes of its address. ``Resolver`` gives
+each lookup its deadline, and caches the result for its TTL, but at least 5 s.
 
 All protocols of a replica share one object. It is idle until one of them calls ``use``:
 no name server is asked unless a protocol needs addresses.
 
-Where DNS is served, names in its zone go to ``own_zone`` instead of a name server.
-In the host of a remote instance, such a name means a node or a service of that
-datacenter. So readers first get the name to ask for from ``name_of``.
+If this replica serves DNS, names in its zone are resolved by ``own_zone`` instead of a
+name server. As the host of a remote instance, such a name refers to a node or a service
+in that instance's datacenter. So callers first translate the host with ``name_of``.
 
-There is one entry for each host name in the catalog, whose limits bound them.
+There is one entry for each host name in the catalog, so the catalog's limits bound the
+number of entries.
 """
 
 import asyncio
@@ -34,13 +35,13 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import remote_name
 
-# The pause between two rounds of look-ups.
+# The pause between two rounds of lookups.
 REFRESH_S = 1.0
 MAX_REFRESHED_PER_S = 200
-# Look-ups of new names at the same time. The rounds have as many places of their own,
-# so names whose server is dead do not hold up new names.
+# The limit on concurrent lookups of new names. The periodic rounds have a separate
+# limit of the same size, so names whose server is dead do not delay new names.
 MAX_AT_ONCE = 32
-# How long readers may wait for the first look-up of a name.
+# How long readers may wait for the first lookup of a name.
 FIRST_LOOK_UP_S = 2.0
 _POLL_S = 0.01
 
@@ -51,7 +52,7 @@ Addresses = tuple[bytes, ...]
 
 
 class NameResolver(Protocol):
-    """What is needed of ``Resolver``."""
+    """The part of ``Resolver`` that this module uses."""
 
     async def addresses(self, host: str) -> tuple[str, ...]: ...
     def expire(self, host: str) -> None: ...
@@ -69,7 +70,7 @@ class OwnZone(Protocol):
     def forget(self, host: str) -> None: ...
 
     def changed(self, name: str) -> None:
-        """Note that the look-up of a host outside the zone has a new result."""
+        """Note that the lookup of a host outside the zone has a new result."""
 
 
 def system_resolver() -> NameResolver:
@@ -78,7 +79,7 @@ def system_resolver() -> NameResolver:
 
 
 def packed_address(host: str) -> bytes | None:
-    """Return the bytes of an IP address in any spelling; None for a name."""
+    """Return the bytes of an IP address in any notation, or None for a name."""
     if ":" in host:
         host = canonical_host(host).partition("%")[0]
     elif not host[-1:].isdigit():
@@ -98,9 +99,10 @@ class _Host:
     nodes: int = 0
     is_in_own_zone: bool = False
     addresses: Addresses | None = None
-    # Why the last look-up failed; empty if it did not.
+    # Why the last lookup failed, or empty if it succeeded.
     failure: str = ""
-    # The loop's time until which readers wait for the first look-up, once one does.
+    # Until when, in event loop time, readers wait for the first lookup. The first
+    # waiting reader sets it.
     awaited_until_s: float | None = None
 
     @property
@@ -123,7 +125,7 @@ class HostAddresses(Listener):
         self._make_resolver = make_resolver
         self._refresh_s = refresh_s
         self._hosts: dict[str, _Host] = {}
-        # The addresses whose ``name_of`` is not their host.
+        # For each instance address whose ``name_of`` differs from its host: that name.
         self._renamed: dict[Key, str] = {}
         # Names to look up before their next round.
         self._urgent: OrderedDict[str, None] = OrderedDict()
@@ -131,13 +133,14 @@ class HostAddresses(Listener):
         self._lane = pacer.lane("host addresses")
         self._scan = CatalogScan(self._follow, self._lane)
         self._is_used = asyncio.Event()
-        # Each callback gets the instances whose host has got other addresses.
+        # Each callback is called with the instances whose host's addresses have
+        # changed.
         self.on_change: list[Callable[[list[Key]], None]] = []
         # It must be set before the first host is followed.
         self.own_zone: OwnZone | None = None
         # Rises whenever ``of`` may answer differently for a registered host.
         self.version = 0
-        # The names whose last look-up failed.
+        # The number of names whose last lookup failed.
         self.failing = 0
 
     def __len__(self) -> int:
@@ -157,19 +160,19 @@ class HostAddresses(Listener):
         }
 
     def name_of(self, host: str, datacenter: str) -> str:
-        """Return the name under which the host of a datacenter's instance is known."""
+        """Return the name to resolve for the host of an instance in a datacenter."""
         if datacenter and self.own_zone is not None:
             there = remote_name(host, datacenter)
             return there if self.own_zone.has(there) else host
         return host
 
     def failure_of(self, host: str) -> str:
-        """Return why the last look-up of a host failed; empty if none did."""
+        """Return why the last lookup of a host failed, or "" if it did not."""
         known = self._hosts.get(host)
         return "" if known is None else known.failure
 
     def of(self, host: str) -> Addresses | None:
-        """Return the addresses of a host; none if its name does not exist.
+        """Return the addresses of a host, or an empty tuple if it does not exist.
 
         None means unknown: the name server has not answered yet, or not for minutes.
         """
@@ -213,7 +216,7 @@ class HostAddresses(Listener):
         if not self._is_used.is_set():
             return
         former = [key for host in self._hosts.values() for key in host.instances]
-        # The scan begins at the end.
+        # The scan works from the end of the list.
         own = self._catalog.instances.own_keys()
         self._scan.begin(former + own + self._catalog.remote_keys())
 
@@ -230,7 +233,7 @@ class HostAddresses(Listener):
             await resolver.close()
 
     def count_node(self, name: str, change: int) -> None:
-        """Follow a host for one node more (1) or less (-1), also without instances."""
+        """Add (1) or remove (-1) a node's use of a host, which needs no instances."""
         if packed_address(name) is None:
             host = self._look_up_soon(name) if change > 0 else self._hosts[name]
             host.nodes += change
@@ -311,7 +314,7 @@ class HostAddresses(Listener):
         self.resolved(name, addresses, failure)
 
     def resolved(self, name: str, addresses: Addresses | None, failure: str) -> None:
-        """Take the result of a look-up; see ``of`` and ``failure_of``."""
+        """Store the result of a lookup. See ``of`` and ``failure_of``."""
         host = self._hosts.get(name)
         if host is None or (addresses, failure) == (host.addresses, host.failure):
             return

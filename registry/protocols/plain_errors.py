@@ -11,7 +11,7 @@ MAX_SHOWN_CHARS = 100
 
 
 def plain_error(error: RegistryError, status: int, text: str) -> web.Response:
-    """Return the answer for an error, with the protocol's status and words."""
+    """Return the response for an error, with the protocol's status and text."""
     headers = {CODE_HEADER: error.code, "X-Content-Type-Options": "nosniff"}
     if isinstance(error, MethodNotAllowed):
         headers["Allow"] = ", ".join(error.allow)
@@ -27,5 +27,5 @@ def plain_error(error: RegistryError, status: int, text: str) -> web.Response:
 
 
 def shown(text: str) -> str:
-    """Return a client's text for an error: short, printable and in quotes."""
+    """Format a client's text for an error message: short, printable and quoted."""
     return f'"{visible(text[:MAX_SHOWN_CHARS])}"'

@@ -1,4 +1,4 @@
-"""Aims a named check at the URL that a client has given for it. Pure.
+"""Configures a named check from the URL that a client has given for it. No I/O.
 
 Everything here raises InvalidField, with the ``field`` in which the URL was sent.
 """
@@ -50,7 +50,7 @@ def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedC
 
 
 def with_alias(check: NamedCheck, text: str, own: Address) -> NamedCheck:
-    """Note the host that ``requesting`` has replaced in this URL."""
+    """Record the URL's original host in the check, if ``requesting`` replaced it."""
     written = urlsplit(text).hostname
     if (
         not written

@@ -1,7 +1,7 @@
-"""The one rule for an instance's scheme and HTTP version. Pure.
+"""Derives an instance's scheme and HTTP version, for all protocols. No I/O.
 
-Callers see neither annotations nor the targets of named checks, so replicas apply the
-rule and send its result. Nothing is stored.
+Callers see neither annotations nor the targets of named checks, so replicas derive
+these values and send the result. Nothing is stored.
 """
 
 from collections.abc import Iterator
@@ -35,13 +35,16 @@ def scheme_of(one: Registration) -> str:
 
 
 def shown_scheme(one: Registration) -> str:
-    """Return the field ``scheme`` of responses; empty if http goes without saying."""
+    """Return the field ``scheme`` of responses. Empty if callers would assume http."""
     scheme = scheme_of(one)
     return scheme if scheme == "https" or one.port == HTTPS_PORT else ""
 
 
 def app_protocol_of(one: Registration) -> AppProtocol:
-    """A gRPC check proves HTTP/2 only for gRPC: the port may also serve HTTP/1.1."""
+    """Return the HTTP version with which to call an instance.
+
+    A gRPC check proves HTTP/2 only for gRPC: the port may also serve HTTP/1.1.
+    """
     said = one.metadata.get("protocol")
     if said in _HTTP2_WORDS or not _HTTP2_WORDS.isdisjoint(one.tags):
         return AppProtocol.HTTP2
@@ -52,7 +55,7 @@ def app_protocol_of(one: Registration) -> AppProtocol:
 
 
 def implied_metadata(one: Registration) -> dict[str, str]:
-    """Return the metadata that gives a copy without checks the same results."""
+    """Return metadata that gives a copy the same scheme and protocol without checks."""
     implied = {}
     if (scheme := scheme_of(one)) != scheme_at(one.port, one.metadata, ""):
         implied["secure"] = "true" if scheme == "https" else "false"
@@ -62,9 +65,12 @@ def implied_metadata(one: Registration) -> dict[str, str]:
 
 
 def _is_eurekas_secure_port(one: Registration) -> bool:
-    """With TLS, Spring leaves the plain port enabled, with the same number."""
+    """True if the port is Eureka's secure port, even if it is also the plain one.
+
+    With TLS, Spring leaves the plain port enabled, with the same number.
+    """
     for key, text in one.annotations:
-        # The text has no defaults, so most instances need no decoding.
+        # The JSON omits defaults, so most instances need no decoding.
         if key == EUREKA and "is_secure_port_enabled" in text:
             said = _decode_eureka(text)
             return said.is_secure_port_enabled and said.secure_port == one.port
@@ -72,7 +78,7 @@ def _is_eurekas_secure_port(one: Registration) -> bool:
 
 
 def _own_checks(one: Registration) -> Iterator[Check]:
-    """Yield the checks of the registered address. A lenient one need never pass."""
+    """Yield the checks of the registered address, except unreliable lenient ones."""
     if one.check and not one.check.is_lenient:
         yield one.check
     for check in one.checks:

@@ -1,9 +1,9 @@
-"""The ids of the catalog as one token sees them: as if no other service were there.
+"""Resolves ids as one token sees them, as if other tokens' services did not exist.
 
 Consul's and Eureka's clients find a registration by an id that we derive from theirs,
 the *wanted* id. A service of another token may have that id already. Then the
 registration gets a *substitute*: a free id, with an annotation that names the wanted
-id. Look-ups find the registration by that annotation, even after the other service has
+id. Lookups find the registration by that annotation, even after the other service has
 left.
 """
 
@@ -21,7 +21,7 @@ _DIGEST_BYTES = 8
 
 
 class Scope:
-    """Look-ups among the services for which ``covers`` is true."""
+    """Lookups among the services for which ``covers`` is true."""
 
     def __init__(self, catalog: Catalog, covers: Callable[[str], bool]) -> None:
         self.catalog = catalog
@@ -33,7 +33,7 @@ class Scope:
         return found if found is not None and self.covers(found.name) else None
 
     def holders(self, wanted: str) -> list[Registration]:
-        """Return the present, then the ended registrations that stand for an id.
+        """Return the registrations for a wanted id: live ones first, then ended ones.
 
         There are several if the scope covers services of several tokens, or if a
         lagging replica chose an id. Substitutes come last.
@@ -86,7 +86,10 @@ class Scope:
         return _substitute(wanted, os.urandom(_DIGEST_BYTES))
 
     def _is_free(self, service_id: ServiceId) -> bool:
-        """Another token's tombstone stays: it tells a client to register again."""
+        """True if an id is free. Another token's tombstone keeps it taken.
+
+        That tombstone must stay, as it tells its client to register again.
+        """
         if service_id in self.catalog.copies.waiting:
             return False
         last = self.catalog.last_holder(service_id)
@@ -102,7 +105,7 @@ def wanted_id(registration: Registration) -> ServiceId:
 
 
 def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
-    """Return the annotations by which a look-up of the wanted id finds a substitute."""
+    """Return the annotations by which a lookup of the wanted id finds a substitute."""
     return () if service_id == wanted else ((STANDS_FOR, wanted),)
 
 

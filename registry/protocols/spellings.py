@@ -12,9 +12,10 @@ from registry.wire.fields import NAME
 def absent(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Sequence[str]:
-    """Return what a caller means by a name, in any case, that no instance has.
+    """Return the services that a caller means by a name that has no instances.
 
-    These are the services that have vanished, or else the name itself if it is valid.
+    These are the vanished services with that name in any letter case, or else the name
+    itself if it is valid.
     """
     if vanished := [*filter(may_see, vanished_as(catalog, name))]:
         return vanished
@@ -22,13 +23,13 @@ def absent(
 
 
 def vanished_as(catalog: Catalog, name: str, claim: str = SPELLING) -> list[str]:
-    """Return the services that list no instance, and that a name in any case means."""
+    """Return the services with this name, in any case, that list no instance now."""
     spelled, seniors_of = catalog.outages.spelled(name), catalog.claims.seniors_of
     return [one for one in spelled if not (seniors_of(one) or seniors_of(one, claim))]
 
 
 class Spellings:
-    """Keeps the names that have a capital letter. The catalog finds the other names."""
+    """Indexes the names with a capital letter. The catalog finds lower-case names."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -36,15 +37,16 @@ class Spellings:
         self._capitalized: dict[str, tuple[str, ...]] = {}
 
     def of(self, lower: str) -> tuple[str, ...]:
-        """Return the services that have this name in lower case; also `shop@west`."""
-        if MARK in lower:  # Without a call, as each invented DNS name comes here.
+        """Return the services whose name in lower case is this, such as `shop@west`."""
+        # Avoid a function call here, as every unknown DNS name takes this path.
+        if MARK in lower:
             found = self._catalog.failovers.remote_spellings(plain_name(lower))
             return tuple(sorted(name for name in found if name.lower() == lower))
         others = self._capitalized.get(lower, ())
         return (lower, *others) if self._catalog.counts(lower)[0] else others
 
     def unbarred(self, lower: str) -> tuple[str, ...]:
-        """Like ``of``, without the services that this name does not reach at all."""
+        """Like ``of``, but without the services that are blocked from this name."""
         senior_of = self._catalog.senior_of
         return tuple([name for name in self.of(lower) if not senior_of(name)])
 

@@ -1,6 +1,4 @@
-"""What the writes of Consul's and Eureka's API share: rights, field rules, retries, and
-the base class of their writers.
-"""
+"""Shared code of Consul's and Eureka's writes: permissions, validation and retries."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -36,7 +34,7 @@ from registry.support.names.labels import LABEL_NAMES
 # checks at once.
 MAX_TRIES = 20
 
-# These rules name no service: the writer finds it, and checks the right for it.
+# These rules name no service: the writer finds it, and checks the permission for it.
 WRITE = Rule(Right.REGISTER)
 ROUTINE_WRITE = Rule(Right.REGISTER, is_routine=True)
 
@@ -55,7 +53,7 @@ class Rights:
         )
 
     def user(self) -> str:
-        """Return whom the shared limits count the request for."""
+        """Return the user to whom the shared limits charge this request."""
         return user_of(self._request)
 
     def permit(self, *names: str) -> None:
@@ -100,7 +98,7 @@ class Rights:
         return pod if origin and canonical_host(origin) == canonical_host(host) else ""
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
-        """Return a registration whose probes have no more rights than this client.
+        """Return a registration whose probes have no more privileges than this client.
 
         Existing checks are confined, too: the client may have changed their host.
         """
@@ -138,7 +136,7 @@ async def with_secrets(
 async def current_formers(
     sent: RegistrationRequest, context: Context, rights: Rights, deadline_s: float
 ) -> list[Registration]:
-    """Return what the client may have read, even at a replica that is ahead of ours."""
+    """Catch up, and return the registrations that the client may have read."""
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, rights.covers)
 
@@ -147,7 +145,7 @@ class BaseWriter:
     """Carries out one request with our own use cases, and raises like ``Registrar``.
 
     Create it after the body has arrived, because the request's deadline begins then.
-    Callers check the client's rights before they call these methods.
+    Callers check the client's permissions before they call these methods.
     """
 
     def __init__(self, context: Context, rights: Rights, warn: Warn) -> None:
@@ -170,18 +168,19 @@ class BaseWriter:
         may_replace: bool = True,
         is_change: bool = False,
     ) -> None:
-        """``is_change``: the client has sent only a part of the registration."""
+        """Write a registration. ``is_change`` means the client sent only a part."""
         if hidden_values.is_written_back(request):
             request = await with_secrets(
                 request, self.context, self.rights, self.warn, self.deadline_s
             )
-        # Only a client with the right for all services may end others at its address.
-        # Services without a port share no address.
+        # Only a client that may register all services may replace other services at its
+        # address. Services without a port share no address.
         rights = self.rights.if_narrow()
         may_replace = may_replace and request.port != 0 and rights is None
         before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
-            # An operator's change does not vouch for the registration.
+            # A partial change, as by an operator, must not unblock the registration's
+            # names.
             request = replace(request, keeps_bars=True)
         if before and before.host != request.host and not self.rights.reads_secrets():
             request = hidden_values.without_moved_secrets(request, before, self.warn)
@@ -191,7 +190,7 @@ class BaseWriter:
             and before.origin != confined.origin
             and _keeps_probe(request, before)
         ):
-            # Another client may have aimed that probe at this one's private pages.
+            # Another client may have pointed that probe at this client's private pages.
             confined = replace(confined, origin="")
         service_id, _ = await self.registrar.register(
             confined,
@@ -219,9 +218,10 @@ class BaseWriter:
 
 
 def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
-    """True if a request has an HTTP check that its client has not sent.
+    """True if a request keeps a stored HTTP check that its client did not send.
 
-    Such a check is the stored object itself. One that was sent again is only equal.
+    Such a check is the stored object itself, while a check that was sent again is
+    merely equal to it.
     """
     if request.has_single_check:
         return True  # Only our own API sends these.

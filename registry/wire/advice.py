@@ -1,15 +1,15 @@
-"""What an operator can try against each trouble: one table, by code.
+"""Advice for operators: one table with what to try for each problem code.
 
-`registry why` and `registry doctor` take their advice from here, and a test compares
-the alerts, so that they do not contradict each other. ``str.format`` fills in the names
-in braces.
+`registry why` and `registry doctor` take their advice from here, and a test compares it
+with the alerts, so that they do not contradict each other. ``str.format`` fills in the
+names in braces.
 """
 
 from registry.wire.findings import Finding
 
 OTHER_CLUSTER = "other_cluster"
 
-# What a replica's own complaints mean (`degraded` in its answers), by their codes.
+# The meaning of each code that a replica can report in `degraded`.
 COMPLAINTS = {
     "disk_failed": "its disk has failed",
     "disk_hangs": "its disk does not answer. If that lasts, the replica ends",
@@ -327,7 +327,7 @@ ADVICE = {
     "leak_unnamed": "find the client with `registry audit`, and ask its owner whether"
     " these leak. No prefix covers such names, so `registry purge` removes them in"
     " parts",
-    # One replica: its own complaints.
+    # One replica: the codes in its `degraded`.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",
     "disk_hangs": "look at that disk and its connection; the other replicas go on",
@@ -643,5 +643,5 @@ CORRECT_THE_REQUEST = "correct the request"
 
 
 def finding(code: str, text: str, **names: str) -> Finding:
-    """Make a finding with the advice for its code; ``names`` fill the advice's gaps."""
+    """Make a finding with its code's advice. ``names`` fills the placeholders."""
     return Finding(code, text, ADVICE[code].format(**names))

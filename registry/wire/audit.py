@@ -1,4 +1,4 @@
-"""The answer about recent audit records."""
+"""The response about recent audit records."""
 
 from typing import Literal, get_args
 
@@ -30,13 +30,13 @@ class AuditRecord(Struct):
 
 
 class AuditCoverage(Struct):
-    """Which of one replica's records the list has."""
+    """Which of one replica's records the list includes."""
 
     node_id: str
-    # For each kind that was asked for: the list has all matching records after then.
+    # For each requested kind: the list has all matching records after this time.
     complete_after: dict[str, Time]
     started_at: Time
-    # Refusals of any client that came too fast to be recorded.
+    # The number of refusals, of any client, that came too fast to be recorded.
     refusals_left_out: int
     # Without tokens, a replica does not record the kind ``write``.
     has_tokens: bool

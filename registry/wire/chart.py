@@ -1,20 +1,21 @@
-"""What the Helm chart tells its job about an upgrade, and what the job looks up."""
+"""What the Helm chart passes to its upgrade job, and what the job looks up."""
 
 import msgspec
 
-# A variable and no option, so that an older image ignores it.
+# An environment variable rather than an option, so that an older image ignores it.
 VARIABLE = "CHART_CHANGE"
 
 
 class Change(msgspec.Struct, frozen=True, rename="camel"):
-    """The chart's `templates/setup.yaml` fills this."""
+    """The planned change. The chart's `templates/setup.yaml` fills it in."""
 
     # The name of the StatefulSet, and the number of its pods after the change.
     name: str
     pods: int
-    # True if the values name `replicas`. Otherwise the default counts.
+    # True if the Helm values set `replicas`. Otherwise the default applies.
     is_count_given: bool
-    # True if the job must make the pods the members, and has the permissions for it.
+    # True if the job must make the member list match the pods, and has the permissions
+    # to.
     sets_members: bool
     # A hash of the replicas' pod template.
     revision: str
@@ -22,8 +23,8 @@ class Change(msgspec.Struct, frozen=True, rename="camel"):
     is_forced: bool
     # True if the replicas may get settings from sources that the job cannot read.
     has_other_settings: bool
-    # The least number of read replicas after the change: 0 if it removes them, and None
-    # if there are none before and after.
+    # The minimum number of read replicas after the change. It is 0 if the change
+    # removes them, and None if there are none before or after.
     read_replicas: int | None = None
 
     @property

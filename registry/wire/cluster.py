@@ -1,4 +1,4 @@
-"""The answers about replicas, members, upgrades and access."""
+"""The responses about replicas, members, upgrades and access."""
 
 from enum import StrEnum
 from typing import Annotated, Literal
@@ -9,7 +9,7 @@ from registry.wire.findings import Finding
 from registry.wire.reading import Essential, if_missing
 from registry.wire.times import Time
 
-# In ``degraded`` of a replica that hears no leader.
+# The code in ``degraded`` of a replica that has no contact with a leader.
 LEADER_SILENT = "leader_silent"
 # The ``disk_free_bytes`` of a read replica. Null would mean "cannot read its disk", for
 # which the doctor of 0.6.0 exits with 1.
@@ -77,9 +77,9 @@ class Member(Struct):
     `secured_by` is what authenticates the connection, and `ip_address` is where the
     connection leads. `greeted` says whether the member has contacted this replica since
     its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
-    `same_tokens` says whether another member has this replica's tokens and rights. It,
-    `version`, `sync_p99_ms` and `degraded` are empty or null while the member is
-    silent, or if it does not send them.
+    `same_tokens` says whether another member has this replica's tokens and permissions.
+    `same_tokens`, `version`, `sync_p99_ms` and `degraded` are empty or null while the
+    member is silent, or if it does not send them.
     """
 
     node_id: Essential[str]
@@ -126,7 +126,7 @@ class ClusterFinding(Finding, frozen=True, gc=False):
 
 
 class KeyUsage(Struct, frozen=True, gc=False):
-    """The totals of the store, and their limits."""
+    """The totals of the key-value store, and their limits."""
 
     keys: Essential[int]
     max_keys: Essential[int]
@@ -140,7 +140,7 @@ class KeyUsage(Struct, frozen=True, gc=False):
 
 
 class LockUsage(Struct, frozen=True, gc=False):
-    """The numbers of locks, with elections. Delayed ones count against the limit."""
+    """The numbers of locks, including elections. Delayed ones count for the limit."""
 
     held: Essential[int]
     delayed: int
@@ -150,7 +150,7 @@ class LockUsage(Struct, frozen=True, gc=False):
 
 
 class ExpiringToken(Struct, frozen=True, gc=False):
-    """A token in use, and its expiry. `replaced`: a rotation has made a new secret."""
+    """A token in use, and its expiry. `replaced` is true if it has been rotated."""
 
     name: str
     at: Time
@@ -212,11 +212,12 @@ class Cluster(Struct):
     `partly_reachable`. `waiting_code` is the code of the sentence in `waiting_for`.
     `outdated_peers` has the sorted ids of the voters that this replica's
     SERVICE_REGISTRY_PEERS lacks, or lists at an address that they have left.
-    `non_members` has those of the replicas that keep connecting, but are no members.
+    `non_members` has the ids of the replicas that keep connecting, but are not members.
 
-    `read_replicas` has the connected ones, which are no `members`. A read replica says
-    `is_read_replica`, names its `feeder`, always lists itself, and shows the others as
-    its feeder sees them. It needs no disk, so its `disk_free_bytes` is 2^53 - 1.
+    `read_replicas` has the connected read replicas, which are not in `members`. A read
+    replica sets `is_read_replica`, names its `feeder`, always lists itself, and shows
+    the others as its feeder sees them. It needs no disk, so its `disk_free_bytes` is
+    2^53 - 1.
 
     `key_store` and `locks` are null until the replica has caught up. A token that may
     not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
@@ -289,7 +290,7 @@ class Activity(Struct):
 
 
 class Access(Struct):
-    """The rights of the client. With `admin`, it may do everything.
+    """The permissions of the client. With `admin`, it may do everything.
 
     Each list has names, or prefixes that end in `*`. `lock` names locks, `link` names
     datacenters, `read_keys` and `write_keys` name keys, and the others name services.
@@ -312,8 +313,10 @@ class Access(Struct):
 
 
 class SnapshotAccess(Struct):
-    """Who gets snapshots: tokens with `backup`, also those that may `discover` all
-    services, or `anyone`.
+    """Who can download snapshots, and which secrets these expose.
+
+    `readers` is `backup` (tokens with that permission), `discover` (also tokens that
+    may discover all services) or `anyone`.
 
     `exposed` names up to 10 services whose checks have headers, a body, a password or a
     query. It is empty if the readers are `backup`. `keys_left_out` counts the keys that

@@ -1,4 +1,4 @@
-"""The answers that explain: `why`, histories, registrations and refusals."""
+"""The responses of `why`, histories, registrations and refusals."""
 
 from typing import Literal
 
@@ -17,9 +17,9 @@ from registry.wire.times import Time
 
 # The longest question that `GET /why` takes.
 MAX_QUERY_CHARS = 512
-# Its answer names at most so many services at one address or host.
+# `GET /why` names at most this many services at one address or host.
 MAX_NAMES = 50
-# Its answer has findings for at most so many ended registrations.
+# `GET /why` has findings for at most this many ended registrations.
 MAX_GONE = 10
 
 Matched = Literal["service", "registration", "address", "host", "link", "nothing"]
@@ -98,7 +98,7 @@ class Plan(Struct):
 class Probe(Struct):
     """How one check is probed. `check_id` is empty for a check without an id.
 
-    `body` is the beginning of its last failing answer, if that is kept.
+    `body` is the beginning of its last failing response, if that is kept.
     """
 
     check_id: str
@@ -184,22 +184,23 @@ class Refusal(Struct, kw_only=True):
 
 
 class ClientTrouble(Struct, frozen=True, gc=False):
-    """What a client of Consul's API has done lately at this replica, and how often."""
+    """A recent problem with a client of Consul's API at this replica, and its count."""
 
     code: TroubleCode
     # The client's address.
     client: str
-    # The feature that is not offered, the service of the ended registration, or the
-    # kind of request that shows another cluster.
+    # Depending on the code: the missing feature, the service of the ended registration,
+    # or the kind of request that was meant for another cluster.
     subject: str
-    # The ended or unknown id, and the address of the client that registered it.
+    # The ended or unknown id, and in ``owner`` the address of the client that
+    # registered it.
     service_id: str
     owner: str
     count: int
 
 
 class IgnoredCheck(Struct, frozen=True, gc=False):
-    """A present registration that lacks a check, and the warnings that it got."""
+    """A registration whose check was ignored, and the warnings that it got."""
 
     name: str
     service_id: str

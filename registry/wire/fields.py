@@ -1,4 +1,4 @@
-"""Declares the fields of bodies and the options of queries. Pure.
+"""Declares the fields of bodies and the options of queries. No I/O.
 
 A request is a table of ``Field`` rows, and each row has a ``Kind``: a check together
 with its JSON Schema. Everything else is derived from the table:
@@ -8,7 +8,7 @@ with its JSON Schema. Everything else is derived from the table:
     KnownFields      other spellings and warnings (`http/reading/known_fields.py`)
 
 Null means absent. Numbers may be in quotes, because forms, templates and environment
-variables only have texts. Every check raises InvalidField.
+variables only have strings. Every check raises InvalidField.
 """
 
 import re
@@ -33,7 +33,7 @@ Schema = Mapping[str, Any]
 
 NAME = re.compile(limits.NAME_PATTERN)
 SERVICE_ID = re.compile(limits.SERVICE_ID_PATTERN)
-# These two also match what a link has copied.
+# These two also match the names and ids of remote instances, such as `shop@west`.
 ANY_NAME = re.compile(limits.NAME_PATTERN + SUFFIX_PATTERN)
 ANY_ID = re.compile(limits.SERVICE_ID_PATTERN + SUFFIX_PATTERN)
 # What Eureka and Spring, Consul, gRPC and health+json call healthy.
@@ -53,10 +53,10 @@ _JSON_TYPES: dict[type, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Kind[Value]:
-    """What a field may hold."""
+    """The type of a field: a validating function and its JSON Schema."""
 
-    # Gets the value that was sent, the field's name for errors, and a context: in a
-    # body that is the ``Reading``. The kinds in this file ignore the context.
+    # Takes the value that was sent, the field's name for errors, and a context. For a
+    # body, the context is the ``Reading``. The kinds in this file ignore it.
     check: Callable[[Any, str, Any], Value]
     schema: Schema
 
@@ -82,7 +82,7 @@ class Kind[Value]:
 
 @dataclass(frozen=True, slots=True)
 class Field[Value]:
-    """One row of a table."""
+    """One field of a request, which is a row of a ``Table``."""
 
     name: str
     kind: Kind[Value]
@@ -94,7 +94,7 @@ class Field[Value]:
     unset: tuple[object, ...] = ()
     # Further documented names of this field.
     aliases: tuple[str, ...] = ()
-    # What other software calls this field. A client that sends one gets a suggestion.
+    # Other software's names for this field. A client that sends one gets a suggestion.
     other_words: tuple[str, ...] = ()
 
     def check(self, value: object) -> Value:
@@ -106,7 +106,7 @@ Table = Sequence[Field[Any]]
 
 
 class Reading(Struct, gc=False):
-    """One object while it is checked. Subclasses add what their checks need."""
+    """The state of validating one object. Subclasses add what their checks need."""
 
     sent: Mapping[str, object]
     # The values of the rows that were checked so far.
@@ -270,14 +270,14 @@ def integer(low: int, high: int) -> Kind[int]:
 
     def check(value: object, field: str, _: object) -> int:
         if type(value) is int and low <= value <= high:
-            return value  # Nearly always.
+            return value  # Fast path.
         return whole_number(value, field, low, high)
 
     return Kind(check, {"type": "integer", "minimum": low, "maximum": high})
 
 
 def whole(low: int, high: int) -> Kind[int]:
-    """Return ``integer`` with the one sentence that queries and policies answer."""
+    """Like ``integer``, with the single error message of queries and policies."""
     return integer(low, high).saying(f"must be a whole number from {low} to {high}")
 
 
@@ -370,7 +370,7 @@ def printable(value: object, field: str, max_length: int) -> str:
 
 
 def remark(value: str, max_length: int) -> str:
-    """Return a text that people will read: in one line, with nothing hidden."""
+    """Return a text for people as one line, with invisible characters made visible."""
     return visible(value.translate(_BREAKS))[:max_length]
 
 

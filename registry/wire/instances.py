@@ -1,4 +1,4 @@
-"""The answers about registering, draining and listing instances."""
+"""The responses about registering, draining and listing instances."""
 
 from typing import Annotated, Any, Literal
 
@@ -22,7 +22,7 @@ class HostWritten(Struct):
     """The number of instances on the host that were changed.
 
     `none_healthy` has up to 100 of its services that have no healthy instance here. It
-    is missing if the replica could not know them in time.
+    is missing if the replica could not determine them in time.
     """
 
     host: str
@@ -54,7 +54,7 @@ class NamedCheck(Struct):
 
 
 class Shown(Struct, kw_only=True):
-    """The fields of an instance in every answer. Port 0 means that it has no port."""
+    """The fields of an instance in every response. Port 0 means that it has no port."""
 
     service_id: str
     host: str
@@ -105,7 +105,7 @@ class OtherInstance(Instance, kw_only=True):
 
 
 class RoutedInstance(OtherInstance, kw_only=True):
-    """An address. `others` has its further instances that a route or tag may select."""
+    """An address. `others` has more instances there that a route or tag may select."""
 
     service_name: str
     index: int
@@ -115,13 +115,14 @@ class RoutedInstance(OtherInstance, kw_only=True):
 
 
 class Routing(Struct):
-    """The policy has neither `breaker` nor defaults, and is null if nothing is left.
+    """A service's policy and instances, for clients that pick by themselves.
 
+    `policy` omits `breaker` and all defaults, and is null if nothing is left.
     `starting` has the milliseconds since each address in slow start became available.
-    `vacated` has each `[host, port]` at which a failover must call no remote instance.
-    `breaker` has `error_statuses` and `ignore_statuses`, unless they are the defaults.
-    `breaker_settings` has all changed fields of the policy's `breaker`. Its
-    `timeout_ms` and `explicit` also stand beside it.
+    `vacated` has each `[host, port]` at which a failover must not call a remote
+    instance. `breaker` has `error_statuses` and `ignore_statuses`, unless they are the
+    defaults. `breaker_settings` has all changed fields of the policy's `breaker`. The
+    policy's `timeout_ms` and `explicit` are top-level fields, too.
     """
 
     service_name: str
@@ -136,7 +137,7 @@ class Routing(Struct):
 
 
 class Explained(Shown, kw_only=True):
-    """The fields of a present registration in the answers for operators."""
+    """The fields of a present registration in the responses for operators."""
 
     service_name: str
     cause: str | UnsetType = UNSET
@@ -171,9 +172,9 @@ class Registrations(Struct):
 class ServiceCounts(Struct):
     """The number of a service's instances, including those of `failed_over_to`.
 
-    `barred` counts registrations that a name does not reach, because another token's
-    service had it first. `barred_by` is the service that this name means in another
-    letter case, or without its port.
+    `barred` counts registrations that are blocked from a name, because another token's
+    service had that name first. `barred_by` is the service that this name means in
+    another letter case, or without its port.
     """
 
     service_name: Essential[str]

@@ -1,4 +1,4 @@
-"""The answers about keys and sessions."""
+"""The responses about keys and sessions."""
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -42,8 +42,8 @@ class Keys(Struct):
 class KeySession(Struct):
     """A session. `owner` is the name of the token that has created it.
 
-    `owner` is `another client` unless the reader has that name, may discover it, or may
-    write the session's keys.
+    `owner` is `another client` unless the reader's token has that name, or may discover
+    it, or may write the session's keys.
 
     The session holds `key_count` keys. `keys` has the first ten readable ones.
     """

@@ -1,4 +1,4 @@
-"""The answer about the limits that all clients share."""
+"""The response about the limits that all clients share."""
 
 from typing import Literal
 
@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from registry.wire.reading import Essential
 
-# What a filler's text names. It is empty if nothing is known to fill the limit.
+# What kind of thing ``filler`` names. Empty if nothing is known to fill the limit.
 FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
@@ -18,12 +18,12 @@ LEAK_SHARE = 0.25
 class LimitUse(Struct, frozen=True, gc=False):
     """How full one limit is. `used` can exceed `maximum` by the reserve.
 
-    From 80 % on, `filler` is what fills it: a name, or a prefix that ends with `*`.
-    For sessions it is their `Name`, or else their node. It is never a token's name.
+    From 80 % on, `filler` is what fills it: a name, or a prefix that ends with `*`. For
+    sessions it is their `Name`, or else their node. It is never a token's name.
     `filler_share` is its estimated share of `used`. For the replicated state, the
-    filler is what stands out in the latest growth, or else what takes the most;
-    `growth_share` is its share of that growth. For a limit of one replica, it is what
-    takes the most, and `growth_share` is null.
+    filler is the name that dominates the latest growth, or else the name that uses the
+    most. `growth_share` is its share of that growth. For a limit of one replica, the
+    filler is the name that uses the most, and `growth_share` is null.
     """
 
     limit: Essential[str]
@@ -36,6 +36,6 @@ class LimitUse(Struct, frozen=True, gc=False):
 
     @property
     def looks_like_leak(self) -> bool:
-        """True if the filler stands out."""
+        """True if the filler's share is large enough to suggest a leak."""
         share = self.filler_share if self.growth_share is None else self.growth_share
         return share >= LEAK_SHARE

@@ -1,4 +1,4 @@
-"""The answers about locks and elections."""
+"""The responses about locks and elections."""
 
 from typing import Literal
 
@@ -17,7 +17,7 @@ class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     name: Essential[str]
     state: Essential[Literal["held", "delayed", "free"]]
-    # The number of the grant. Each later grant has a higher one.
+    # The fencing token. Each later grant has a higher one.
     fence: int | None = None
     # What the holder calls itself. Its id is never shown.
     holder: str | None = None
@@ -27,7 +27,7 @@ class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
     age_seconds: float | None = None
     # Only in an election: the registration that leads.
     service_id: str | None = None
-    # Only while it is delayed.
+    # Why the last grant ended. Set only while the lock is delayed.
     reason: LockEnd | None = None
 
 

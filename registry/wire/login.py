@@ -19,7 +19,7 @@ class LoginIssuer(Struct, frozen=True):
 
 
 class LoginOptions(Struct):
-    """Where people can log in. `cluster` tells clusters at one address apart."""
+    """Where people can log in. `cluster` distinguishes clusters at one address."""
 
     cluster: str
     issuers: Essential[list[LoginIssuer]]

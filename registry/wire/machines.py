@@ -1,4 +1,4 @@
-"""The answers about machines, and about the hosts and zones with failures."""
+"""The responses about machines, and about the hosts and zones with failures."""
 
 from typing import Literal
 
@@ -27,7 +27,7 @@ class Usage(Struct):
 
 
 class MachineSummary(Struct):
-    """A machine. `services` are those that its checks and its maintenance reach.
+    """A machine. `services` are those that its checks and its maintenance cover.
 
     `taken_off` counts the instances that it keeps out of the list.
     """
@@ -56,7 +56,7 @@ class Machines(Struct):
 
 
 class MachineCheck(NamedCheck, kw_only=True):
-    """A check of a machine, the services that it reaches, and how it is probed."""
+    """A check of a machine, the services that it covers, and how it is probed."""
 
     interval_seconds: float | UnsetType = UNSET
     timeout_seconds: float | UnsetType = UNSET
@@ -67,7 +67,7 @@ class MachineCheck(NamedCheck, kw_only=True):
 
 
 class Maintenance(Struct):
-    """A maintenance of a machine, and the services that it reaches."""
+    """A maintenance of a machine, and the services that it covers."""
 
     reason: str
     since: Time
@@ -89,7 +89,7 @@ class MachineWithInstances(Machine):
 
 
 class MachineWritten(Struct):
-    """How many instances a maintenance reaches, or how many records are gone."""
+    """How many instances a maintenance covers, or how many records were removed."""
 
     name: Essential[str]
     instances: int | UnsetType = UNSET
@@ -120,7 +120,7 @@ class FailureSummary(Struct):
 
 
 class Failures(Struct):
-    """Instances that are unhealthy or cut off, or were lost in the last hour."""
+    """Instances that are unhealthy or ejected, or were lost in the last hour."""
 
     total: int
     hosts: list[FailingHost]

@@ -1,4 +1,4 @@
-"""The answers about outages and callers."""
+"""The responses about outages and callers."""
 
 from collections.abc import Callable
 from typing import Literal
@@ -25,8 +25,9 @@ _, EUREKA_NOTE, DNS_NOTE = NOTES
 class DownService(Struct):
     """A service that is down. `cause` is that of the instance at `address`.
 
-    `problem` says more than `reason`: also that it keeps crashing, that its calls fail,
-    or that its policy leads to no instance. In those cases it may list an instance.
+    `problem` is more detailed than `reason`. It can also say that the service keeps
+    crashing, that its calls fail, or that its policy leads to no instance. In those
+    cases it may list an instance.
     """
 
     service_name: Essential[str]
@@ -66,7 +67,7 @@ class OutageList(Struct):
         return [one.service_name for one in self.down]
 
     def only(self, is_wanted: Callable[[str], bool]) -> OutageList:
-        """Filter by name. What the answer has left out is still counted."""
+        """Filter by name. Services that the response left out are still counted."""
         down = [one for one in self.down if is_wanted(one.service_name)]
         unknown = [n for n in self.unknown_names if is_wanted(n.service_name)]
         return OutageList(

@@ -1,4 +1,4 @@
-"""The answers about a policy, its history and its preview."""
+"""The responses about a policy, its history and its preview."""
 
 from typing import Annotated, Any
 
@@ -12,7 +12,7 @@ _DATE_TIME = Meta(extra_json_schema={"format": "date-time"})
 
 
 class PolicyHeader(Struct):
-    """The fields that an answer has in front of those of the policy itself."""
+    """The fields that a response has before those of the policy itself."""
 
     service_name: str
     default: Annotated[bool, Meta(description="The service has no policy of its own")]
@@ -53,13 +53,14 @@ class AppliedRoute(Struct):
 
 
 class ChangeOfPolicy(Struct):
-    """One change, and the `policy` that it has left; null stands for the defaults.
+    """One change, and the resulting `policy`. Null stands for the defaults.
 
-    `by` is the name of a token, or an address; empty if it is not known. It is
+    `by` is the name of a token or an address, or empty if it is not known. It is
     `another client` unless the reader may discover that name, or set the policy.
-    `is_automatic`: the leader has adapted the split of a release. An undo `restores`
-    the policy of another position. The oldest item is what there was before the others:
-    if that is the defaults, its `position` may be 0, and `at` null.
+    `is_automatic` means that the leader has adapted the split of a release. An undo
+    `restores` the policy of another position. The oldest item is the state before the
+    other changes. If that state is the defaults, its `position` may be 0, and `at`
+    null.
     """
 
     position: Essential[int]
@@ -83,9 +84,10 @@ class PolicyChanges(Struct):
 
 
 class VersionShare(Struct):
-    """What a version gets of a route's calls. Empty: the instances without a version.
+    """A version's share of a route's calls.
 
-    `present_pct` is what it gets today; null if the present policy has no such route.
+    An empty `version` stands for the instances without a version. `present_pct` is the
+    current share, or null if the present policy has no such route.
     """
 
     version: Essential[str]

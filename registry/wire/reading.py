@@ -1,11 +1,12 @@
-"""Reads the answer of a replica of any version into its struct.
+"""Decodes a response from a replica of any version into its struct.
 
 1. An unknown field is ignored.
-2. An unknown value of an enum or a literal stays a text. So compare with ``==``, and
+2. An unknown value of an enum or a literal stays a string. So compare with ``==``, and
    expect other values.
-3. A field that is missing, or null although its type has no None, gets its default.
-   Without one, it gets its ``if_missing``, or else None, 0, False, "" or no items.
-4. An answer is unreadable if it lacks an ``Essential`` field, or if a value has the
+3. A field that is missing, or null although its type has no None, gets its default. If
+   it has no default, it gets its ``if_missing``, or else None, 0, False, "" or no
+   items.
+4. A response is unreadable if it lacks an ``Essential`` field, or if a value has the
    wrong type. No item of a list is ever dropped.
 """
 
@@ -45,7 +46,7 @@ _LOCK = threading.Lock()
 
 
 def if_missing(value: object) -> Meta:
-    """Annotate a field with what it means that an older replica does not send it."""
+    """Annotate a field with the value to assume if an older replica omits it."""
     return Meta(extra={"if_missing": value})
 
 
@@ -60,7 +61,7 @@ def read[T](document: object, kind: type[T]) -> T:
 
 
 def decode[T](content: bytes, kind: type[T]) -> T:
-    """Like ``read``, but faster for a large answer. Raises msgspec.DecodeError."""
+    """Like ``read``, but faster for a large response. Raises msgspec.DecodeError."""
     try:
         with _LOCK:
             return msgspec.json.decode(content, type=kind)

@@ -1,4 +1,4 @@
-"""The answers about picks, reports of calls and circuit breakers."""
+"""The responses about picks, reports of calls and circuit breakers."""
 
 from typing import Annotated
 
@@ -125,21 +125,23 @@ class TrialPermit(Struct):
 
 
 class ReportAnswer(Struct, frozen=True, gc=False):
-    """The number of reports by what was done with them."""
+    """How many reports were accepted, and how many were not, by reason."""
 
     accepted: int = 0
-    # They name a pick or an instance that does not exist, or no longer.
+    # Reports that name a pick or an instance that does not exist, or no longer exists.
     unknown: int = 0
-    # The instance is cut off or gone, or its breaker has changed since the pick.
+    # Reports whose instance is ejected or gone, or whose breaker changed since the
+    # pick.
     ignored: int = 0
-    # They were sent on to the replica that made the pick.
+    # Reports that were forwarded to the replica that made the pick.
     forwarded: int = 0
-    # Their picks have been reported before.
+    # Reports about picks that have been reported before.
     duplicates: int = 0
     # For reports with counts: after how long a call is overdue, by service.
     overdue_ms: dict[str, int] | UnsetType = UNSET
-    # From a busy replica: for how long quick successes may wait, by service. This holds
-    # until a stream with `X-Registry-Defers` gets any event of that service, or ends.
+    # Sent by a busy replica: how long the client may delay reporting quick successes,
+    # by service. It applies until a stream with `X-Registry-Defers` gets any event of
+    # that service, or ends.
     defer_ms: dict[str, int] | UnsetType = UNSET
 
     def __add__(self, other: ReportAnswer) -> ReportAnswer:

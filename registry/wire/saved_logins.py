@@ -1,4 +1,4 @@
-"""The file in which `registry login` saves logins. A stored format."""
+"""The format of the file in which `registry login` saves logins."""
 
 import time
 from math import inf

@@ -1,4 +1,4 @@
-"""The answers about the states of services, and about expectations."""
+"""The responses about the states of services, and about expectations."""
 
 from collections.abc import Callable
 from enum import StrEnum, auto
@@ -14,7 +14,7 @@ from registry.wire.traffic import Traffic
 
 # The most services that `GET /states` lists.
 MAX_STATES = 5_000
-# The most callers that an answer names beside their count.
+# The most callers that a response names, in addition to their count.
 MAX_NAMED_CALLERS = 10
 
 
@@ -50,9 +50,9 @@ class ProblemCode(StrEnum):
 class Caller(Struct, omit_defaults=True):
     """A client that has looked a service up.
 
-    `named_by` is `itself`, `token`, `service` (the only other one at its address) or
-    `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed`: the service or
-    the caller is a dismissed service, and the look-ups have stopped.
+    `named_by` is `itself`, `token`, `service` (the only other service at its address)
+    or `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed` means that
+    the service or the caller is a dismissed service, and the lookups have stopped.
     """
 
     name: Essential[str]
@@ -127,13 +127,13 @@ class ServiceHealth(Struct, omit_defaults=True):
 
     `summary` has the counts in words. `callers` are the first ten of a service with
     problems; if its calls fail, those with the most errors. `runbook_url` is the
-    `runbook` if that is a link by http or https. `notes` name what is ignored, and
-    the failover of its policy while that takes the calls.
-    `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
-    these. `retired` of the `listed` instances do not count for `expected`, as their
-    version is rolled back or retired. `slow` does not change `health`. A call is
-    overdue after `overdue_ms`, if that is known. About `overdue_calls` such calls still
-    wait, while none succeeds.
+    `runbook` if that is a link by http or https. `notes` name what is ignored, and the
+    policy's failover service while that service takes the calls. `failed_over_to` is
+    the datacenter whose instances it lists; `listed` counts none of these. `retired` is
+    the number of `listed` instances that do not count for `expected`, as their version
+    is rolled back or retired. `slow` does not change `health`. A call is overdue after
+    `overdue_ms`, if that is known. About `overdue_calls` such calls still wait, while
+    none succeeds.
     """
 
     service_name: Essential[str]
@@ -193,7 +193,7 @@ class HealthCounts(Struct):
 
 
 class Together(Struct):
-    """The most services that went down within one minute, and that still are."""
+    """The largest group of services that went down within a minute, and still are."""
 
     count: Essential[int]
     since: Essential[Time]
@@ -230,7 +230,7 @@ class HealthList(Struct):
         return self.counts.get(health, 0)
 
     def only(self, is_wanted: Callable[[str], bool]) -> HealthList:
-        """Filter by name. What the answer has left out is still counted."""
+        """Filter by name. Services that the response left out are still counted."""
         counts, kept = dict(self.counts), []
         for one in self.services:
             if is_wanted(one.service_name):
@@ -244,13 +244,13 @@ class HealthList(Struct):
 
 
 class Expectation(Struct):
-    """How many instances an operator expects. 0: it may be empty; null: removed."""
+    """How many instances an operator expects. 0 allows none, and null means removed."""
 
     service_name: Essential[str]
     instances: int | None
 
 
 class Expectations(Struct):
-    """All that operators have declared, by name. Those by metadata are not here."""
+    """The operators' expectations, by name, without those that come from metadata."""
 
     expectations: Essential[list[Expectation]]

@@ -1,4 +1,4 @@
-"""The answers for syncs and links."""
+"""The responses for syncs and links."""
 
 from enum import StrEnum
 from typing import Annotated, Any
@@ -19,7 +19,7 @@ class SyncState(StrEnum):
     APPLIED = "applied"
     # The sync runs, but cannot read its source, or a part of it.
     STALE = "stale"
-    # No process reports. The copies stay until the lease ends.
+    # No process sends heartbeats for the sync. The copies stay until its lease ends.
     GONE = "gone"
     EXPIRED = "expired"
 
@@ -47,15 +47,15 @@ class Sync(Struct):
     order: int | UnsetType = UNSET
 
 
-# The digest of a link's copy covers all these fields. So a link writes each copy again
-# that has a new one.
+# The digest of a link's copy covers all these fields. So after a field is added, a link
+# rewrites every copy that has it.
 class ExportedInstance(Struct):
     """An instance. `registration` is like the body of `POST /register`, without checks.
 
-    `trouble` says why it is not listed; it is empty if it is. `annotations` hold what
-    the clients of Consul and Eureka get back. With the tag `leader`, `elected` says
-    whether an election has given it. `held_back`: its version is rolled back or
-    retired.
+    `trouble` says why the instance is not listed, and is empty if it is listed.
+    `annotations` hold what the clients of Consul and Eureka get back. With the tag
+    `leader`, `elected` says whether an election has added that tag. `held_back` means
+    that its version is rolled back or retired.
     """
 
     service_id: Essential[str]
@@ -80,8 +80,8 @@ class ExportedAddress(Struct):
 class Export(Struct):
     """A page of addresses. The next request sends its `cursor`.
 
-    With `first`, the whole list begins again. With `rewound`, the cluster has lost
-    changes that the cursor had seen. Once a page is `complete`, the reader has
+    `first` means that the whole list starts over. `rewound` means that the cluster has
+    lost changes that the cursor had seen. Once a page is `complete`, the reader has
     everything. `denied` has the patterns of which the token may discover nothing.
     """
 
@@ -103,7 +103,7 @@ class Syncs(Struct):
 
 
 class SyncTerm(Struct):
-    """The term in which this process writes; 0 while another one holds the sync.
+    """The term in which this process writes, or 0 if another one holds the sync.
 
     `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
     list of copies, it leaves out services that the client may not register. `problems`
@@ -135,7 +135,7 @@ class ReservedNames(Struct):
 
 
 class NamesReserved(Struct):
-    """`problems` says if some names found no room."""
+    """The result of reserving names. `problems` says if a limit was reached."""
 
     problems: list[str]
 
@@ -160,7 +160,7 @@ class Copy(Struct, frozen=True, gc=False):
     port: Essential[int]
     origin: Essential[str]
     digest: Essential[str]
-    # Replicas of 0.3.0 send neither, and empty values would be taken for facts.
+    # Replicas of 0.3.0 send neither field, and empty values would be misread as real.
     trouble: Annotated[str | UnsetType, if_missing(UNSET)]
     machine: Annotated[tuple[str, ...] | UnsetType, if_missing(UNSET)]
     waiting: bool
@@ -177,7 +177,8 @@ class Copies(Struct):
 class CopyRemark(Struct):
     """A copy with a `code` was refused, unless it is `waiting`.
 
-    One that is `waiting` is not listed while its instance has registered itself.
+    A `waiting` copy is stored, but not listed while its instance has its own
+    registration.
     """
 
     service_id: Essential[str]
@@ -188,6 +189,6 @@ class CopyRemark(Struct):
 
 
 class CopyRemarks(Struct):
-    """The copies without a remark were accepted."""
+    """The remarks about copies. Copies without a remark were accepted."""
 
     remarks: Essential[list[CopyRemark]]

@@ -1,4 +1,4 @@
-"""Times in answers. They are texts, so that a command prints what it got."""
+"""Times in responses. They are strings, so that a command prints what it received."""
 
 from datetime import UTC, datetime
 from functools import lru_cache

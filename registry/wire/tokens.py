@@ -1,4 +1,4 @@
-"""The answers about tokens. None of them holds a digest.
+"""The responses about tokens. None of them holds a digest.
 
 The bodies have the fields of a ``TokenEntry``, and those that
 `registry/protocols/native/messages/tokens.py` adds.
@@ -49,7 +49,7 @@ class Token(Struct, kw_only=True, omit_defaults=True):
     # When a rotation has replaced this secret.
     replaced_at: Time | None = None
     last_used_at: Time | None = None
-    # The members whose files have this entry, unless all that answered have it.
+    # The members whose files have this entry. Empty if all responding members have it.
     only_at: tuple[str, ...] = ()
 
 
@@ -59,7 +59,7 @@ class TokenList(Struct, kw_only=True):
     tokens: Essential[list[Token]]
     # The members whose files are missing from this page.
     unanswered: list[str]
-    # Earlier uses are not known.
+    # Uses of tokens are tracked since this time. Earlier uses are not known.
     counted_since: Time | None
     # The tokens come from a backup, and no administrator has reviewed them.
     needs_review: bool
@@ -67,13 +67,14 @@ class TokenList(Struct, kw_only=True):
 
 
 class TokensConfirmed(Struct, kw_only=True):
-    """Where a write is not in force."""
+    """The members at which a write to the tokens has not taken effect."""
 
     # The members that did not answer, or have not applied the write.
     unconfirmed: Essential[list[str]]
     # The members without a tokens file. They admit every client.
     without_tokens: list[str]
-    # By member: some names under which its file admits the clients concerned.
+    # For each member: some entries of its tokens file that still admit the affected
+    # clients.
     files: Essential[dict[str, list[str]]]
 
 
@@ -83,9 +84,9 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.
     removed: int
-    # After a removal: some other names under which the cluster admits its accounts.
+    # After a removal: some other entries of the cluster that still admit its accounts.
     also_admitted_as: list[str] = []
-    # A new secret. No later answer has it.
+    # The new secret. No later response includes it.
     secret: str | None = None
 
 

@@ -1,4 +1,4 @@
-"""The answers about reported calls, versions, canaries and charts."""
+"""The responses about reported calls, versions, canaries and charts."""
 
 from enum import StrEnum, auto
 from typing import Annotated, Literal
@@ -11,12 +11,12 @@ from registry.wire.times import Time
 
 # The most instances that `GET /services/NAME/traffic` lists.
 MAX_INSTANCES = 5_000
-# The share of the calls that a canary can be given.
+# The range for a canary's share of the calls.
 MIN_PCT, MAX_PCT = 0.1, 99.9
 # One crash keeps a canary unstable for at most this time.
 MAX_CRASH_WAIT_S = 180
 
-# The protocols that know no policies.
+# The protocols whose clients do not follow policies.
 Protocol = Literal["consul", "eureka", "dns"]
 
 
@@ -50,7 +50,7 @@ class InstanceTraffic(Struct):
 
 
 class VersionVerdict(StrEnum):
-    """How a version does beside the others. A later version may add verdicts."""
+    """How a version compares with the others. A later release may add verdicts."""
 
     GOOD = auto()
     WORSE = auto()
@@ -68,16 +68,16 @@ class VersionVerdict(StrEnum):
 class VersionTraffic(Struct):
     """One version. The empty `version` stands for the instances without one.
 
-    `share_pct` is what it really gets of the calls that match no route's condition.
-    `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
-    behind the verdict, of the last `period_seconds`: since its release began, or about
+    `share_pct` is its real share of the calls that match no route's condition.
+    `traffic` covers the last minute. `calls`, `errors` and `p95_ms` are the basis of
+    the verdict, and cover the last `period_seconds`: since its release began, or about
     ten minutes. `given_up` and `client_errors` (4xx) are further parts of the `calls`.
     `compared` names what the verdict rests on, and `not_compared` says what it lacks.
-    `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
-    `remote`: so many of its `instances` are in the datacenter to which its calls fail
-    over. They never count as `listed`.
-    `cut_off` counts open and half-open breakers, and `on_trial` only half-open ones.
-    `unhealthy` counts failing instances. All three are 0 without a canary.
+    `has_only_matched_calls` means that its share is 0, but a route with a `match` leads
+    to it. `remote` counts those of its `instances` that are in the datacenter to which
+    its calls fail over. They never count as `listed`. `cut_off` counts open and
+    half-open breakers, and `on_trial` only half-open ones. `unhealthy` counts failing
+    instances. All three are 0 without a canary.
     """
 
     version: Essential[str]
@@ -106,8 +106,8 @@ class Canary(Struct):
     """The version that is being released, or whose release has ended lately.
 
     `pct` is its share in the split. `since` is the time of the last step; it is null if
-    the split was written by hand. `old_instances` took the calls when the running
-    release began; 0 if that is not known.
+    the split was written by hand. `old_instances` is the number of instances that took
+    the calls when the running release began, or 0 if that is not known.
     """
 
     version: Essential[str]
@@ -124,9 +124,10 @@ class Canary(Struct):
 
 
 class CallerWithoutPolicies(Struct):
-    """A caller that gets each version at its share of the instances.
+    """A caller that ignores splits, so it calls versions by their instance counts.
 
-    One that `fetches_everything`, as Eureka's clients do, may never call this service.
+    A caller that `fetches_everything`, as Eureka's clients do, may never call this
+    service.
     """
 
     name: Essential[str]
@@ -140,7 +141,8 @@ class ServiceTraffic(Struct):
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
     a change of the canary. `callers_without_policies` has the first of those callers
     that the token may discover. `unlisted` counts the instances that are off the lists,
-    for each unlisted version. `spared_for` says in words what still needs the others.
+    for each unlisted version. `spared_for` names the service, tags or routes for which
+    other instances of those versions stay listed.
     """
 
     service_name: Essential[str]
@@ -169,7 +171,7 @@ class ServiceTraffic(Struct):
 
     @property
     def calls(self) -> int:
-        """The calls behind all verdicts."""
+        """The number of calls on which all verdicts are based."""
         return sum(one.calls for one in self.versions)
 
 
@@ -192,7 +194,10 @@ class TrafficList(Struct):
 
 
 class ChartMark(Struct):
-    """Something that happened. An outage lasts until `until`; null: it goes on."""
+    """An event on a chart.
+
+    An outage lasts until `until`, or goes on if that is null.
+    """
 
     at: Time
     kind: Literal["version", "policy", "outage"]

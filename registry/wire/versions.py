@@ -1,6 +1,6 @@
-"""Decides whether a message may speak of older versions, or of finalizing.
+"""Decides whether a message may mention older versions or finalizing.
 
-It may only if the cluster has such a replica, or waits for `upgrade finalize`.
+It may only if the cluster has an older replica, or waits for `upgrade finalize`.
 """
 
 from registry.errors import MembersUnknown, NotReplicated, UpgradePending
@@ -11,7 +11,7 @@ _SCHEMA_OF_0_5 = 13
 
 
 def is_before_0_5(understood: int | None) -> bool:
-    """Judge a replica by the schema that it understands. False if that is unknown."""
+    """True if a replica's newest schema predates 0.5.0. False if it is unknown."""
     return understood is not None and understood < _SCHEMA_OF_0_5
 
 

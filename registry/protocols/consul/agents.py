@@ -1,8 +1,8 @@
-"""The nodes that are agents: each replica, and the machine of each client.
+"""Names the nodes that appear as Consul agents: replicas and clients' machines.
 
-Programs ask whether a session's node is their agent's node, to learn whether they hold
-a lock. So machines must get different names even on the shared agent, and a machine
-should get the same name from every replica.
+To learn whether they hold a lock, programs compare a session's node with their agent's
+node. So different machines must get different names even on the shared agent, and a
+machine should get the same name from every replica.
 """
 
 from urllib.parse import urlsplit
@@ -15,10 +15,10 @@ from registry.state.catalog.indexes import host_value
 
 
 def node_of(client: Client, context: Context) -> str:
-    """Return the node of a client's agent, which is also that of its sessions.
+    """Return the node name of a client's agent, which its sessions also use.
 
-    That is the client's address. On the shared agent, a member's machine has the name
-    of that member instead.
+    The name is the client's address. On the shared agent, a client that runs on a
+    member's machine gets that member's name instead.
     """
     machine = client.machine
     if client.has_own_agent:
@@ -42,7 +42,7 @@ def is_replica(node: str, context: Context) -> bool:
 
 
 def address_of(member: MemberView, context: Context) -> tuple[str, int]:
-    """Return where a member serves HTTP; a guess if it has not said so."""
+    """Return a member's HTTP host and port, or a guess if it advertises none."""
     url = urlsplit(member.advertise)
     if not url.hostname:
         return member.node_id, context.config.bind_address.port

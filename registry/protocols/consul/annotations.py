@@ -12,12 +12,12 @@ from registry.support.names.addresses import canonical_host
 
 # The id as the client knows it, if it differs from ours.
 ID = "consul.id"
-# The node, as `catalog/register` gave it, or the machine of a client with an agent of
-# its own. Its metadata is a JSON object.
+# The node that `catalog/register` named, or the client's machine if the client has its
+# own agent. NODE_META is a JSON object.
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
-# "true" if a service of a node has sent no address, and so moves with its node.
+# "true" if the service was registered without an address, so it uses its node's.
 FOLLOWS_NODE = "consul.follows_node"
 # The address as `catalog/register` spelled it, if that is not its canonical form.
 # Terraform replaces a node whose address comes back in another letter case.
@@ -34,10 +34,10 @@ PORTS = "consul.ports"
 WARNING_WEIGHT = "consul.warning_weight"
 # "true" if the client has set EnableTagOverride.
 TAG_OVERRIDE = "consul.tag_override"
-# The address of the client that registered. It is never shown.
+# The address of the client that made the registration. It is never shown.
 ORIGIN = "consul.origin"
-# The addresses of the last few clients that had the id before, newest first, with
-# spaces between them. They are never shown.
+# The addresses of the last few clients that owned this id before, newest first and
+# separated by spaces. They are never shown.
 FORMER_ORIGINS = "consul.former_origins"
 
 # The origin of a client that uses `admin.sock`.
@@ -86,20 +86,20 @@ def node_name(described: InstanceDescription) -> str:
 
 
 def is_of_catalog(described: InstanceDescription) -> bool:
-    """True if ``catalog/register`` has made a registration, and not an agent's path."""
+    """True if the registration came from ``catalog/register``, not from ``agent/``."""
     return bool(text(described, NODE)) and not text(described, ORIGIN)
 
 
 def machine_at(origin: str) -> str:
-    """Return the name of a client's machine, however it has connected to localhost."""
+    """Return a client's machine name. Every form of localhost becomes 127.0.0.1."""
     return "127.0.0.1" if origin in ("::1", SOCKET) else origin
 
 
 def machine_of(described: InstanceDescription) -> tuple[str, ...]:
     """Return the field ``machine`` for a registration with these annotations.
 
-    A service with a node is on that node. Any other is on the machine of its client,
-    and on that of its host, which is shown as its node.
+    A service that names a node belongs to that node. Any other service belongs to two
+    machines: its client's machine, and its host, which is shown as its node.
     """
     if node := text(described, NODE):
         return (node,)

@@ -32,19 +32,19 @@ PREFIX = "/v1/"
 TOKEN_HEADER = "X-Consul-Token"
 INDEX_HEADER = "X-Consul-Index"
 
-# The options that name a place.
+# The query options that select a datacenter, namespace, partition or peer.
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
 # Go's client adds its datacenter to every request, and `consul watch` tests its
-# connection with this path. As in Consul, the answer is about the local agent.
+# connection with this path. As in Consul, the response describes the local agent.
 _OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"
     " sessions and agents are not copied: ask the registry of that datacenter"
 )
 
-# The features that this registry lacks, by the first part of their paths.
+# The Consul features that this registry lacks, by the first segment of their paths.
 _NOT_OFFERED = {
     "acl": "ACL system; its tokens are in a file",
     "config": "service mesh",
@@ -54,12 +54,12 @@ _NOT_OFFERED = {
     "event": "user events",
     "query": "prepared queries",
 }
-# The same for the paths of keys, which not every client gets.
+# The features of the key-value store, by the same segment. Only some clients get them.
 _OF_KEYS = {"kv": "key-value store", "session": "sessions", "txn": "transactions"}
 
 
 def authorization(request: Request) -> str | None:
-    """Return the token from the first of Consul's three places that is not empty."""
+    """Return the first non-empty token from the three places where Consul takes one."""
     headers = request.headers
     for token in (request.query.get("token", ""), headers.get(TOKEN_HEADER, "")):
         if token.strip():
@@ -69,7 +69,7 @@ def authorization(request: Request) -> str | None:
 
 
 def other_datacenter(request: Request, own: str) -> tuple[str, str]:
-    """Return the option that names another datacenter, and its value; or two ''."""
+    """Return the option that names another datacenter and its value, or ("", "")."""
     for option in _DATACENTER:
         if (asked := request.query.get(option, "")).lower() not in ("", own):
             return option, asked
@@ -89,7 +89,7 @@ def in_datacenter(
 ) -> Route:
     """Return a route that refuses other datacenters, namespaces and partitions.
 
-    With ``reads_links``, the route's handler judges the datacenter.
+    With ``reads_links``, the route's handler checks the datacenter itself.
     """
     is_own_agent = route.path == _OWN_AGENT
 
@@ -120,7 +120,7 @@ def query_headers(index: int, view: ClusterView) -> dict[str, str]:
 
 
 def contact_headers(view: ClusterView) -> Headers:
-    """Return those headers of a read that tell of the contact with the leader."""
+    """Return the response headers that describe the contact with the leader."""
     return (
         ("X-Consul-KnownLeader", "false" if is_leader_silent(view) else "true"),
         ("X-Consul-LastContact", str(int(view.age_s * 1000))),
@@ -146,7 +146,8 @@ def error_response(
     elif isinstance(error, Unauthenticated | NotPermitted):
         status, text = 403, f"Permission denied: {text}"
     elif isinstance(error, TokenUnconfirmed) and reads_keys and is_java:
-        status = 429  # The only "try again" that Spring does not take for "no keys".
+        # 429 is the only retryable status that Spring does not read as "no keys".
+        status = 429
     elif isinstance(error, SessionRefused) or (
         status in (429, 503, 504) and _first_part(request.path) in _OF_KEYS
     ):
@@ -165,8 +166,9 @@ def error_response(
         return response
     response = plain_error(error, status, text)
     if status == 500 and reads_keys:
-        # Spring takes this answer for an empty folder, and watches on from its index.
-        # Without one it would send index=-1 for ever, and never get its keys.
+        # Spring treats this response as an empty folder, and continues to watch from
+        # its index. Without an index, Spring would send index=-1 forever and never get
+        # its keys.
         response.headers[INDEX_HEADER] = "1"
     return response
 
@@ -182,7 +184,7 @@ def feature_of(path: str) -> str:
 
 
 def is_about_services(request: Request) -> bool:
-    """False for keys and sessions: their errors name keys, and many are normal."""
+    """False for keys and sessions, whose errors contain keys and are often routine."""
     return _first_part(request.path) not in _OF_KEYS
 
 
@@ -191,7 +193,7 @@ def _first_part(path: str) -> str:
 
 
 def not_offered(path: str) -> str:
-    """Say why there is no such path."""
+    """Return the error message for a path that this registry does not serve."""
     missing = missing_feature(path)
     if _first_part(path) == "snapshot":
         return (
@@ -199,7 +201,8 @@ def not_offered(path: str) -> str:
         )
     if not missing and path.endswith("/") and path != PREFIX:
         return "This path ends with a slash: leave it out, or add the name or id."
-    if missing:  # The npm client shows a text only if it has less than 80 characters.
+    # The npm client shows a message only if it is shorter than 80 characters.
+    if missing:
         return f"This registry has no {missing}. It is for service discovery."
     return (
         "This registry has no such path. It offers only Consul's paths"

@@ -1,4 +1,4 @@
-"""Writes durations as Go does. Clients such as Terraform compare the texts. Pure."""
+"""Formats durations as Go does, because clients such as Terraform compare the text."""
 
 from functools import lru_cache
 
@@ -7,7 +7,7 @@ _SECOND_NS = 10**9
 
 @lru_cache(256)
 def duration(seconds: float) -> str:
-    """Return the text of Go's ``Duration.String``, but an empty one for 0.
+    """Format like Go's ``Duration.String``, but return an empty string for 0.
 
     >>> duration(0.5), duration(90), duration(3600)
     ('500ms', '1m30s', '1h0m0s')

@@ -1,8 +1,8 @@
-"""What the registry lacks: events, mesh, peers, and for some clients keys.
+"""Stubs for missing features: events, mesh, peers, and for some clients keys.
 
-Reads find nothing, and a watch waits as it would for a key that never comes. Writes are
-refused with 400: clients take a 404 for "false", and go on without a word. After
-a 501, load balancers would take the replica for broken.
+Reads find nothing, and a watch waits as it would for a key that is never written.
+Writes are refused with 400. Clients would treat a 404 as "false" and continue silently,
+and after a 501, load balancers would consider the replica broken.
 """
 
 import asyncio
@@ -28,8 +28,8 @@ from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import plain_error
 
-# A client without a valid token must not take the place of a watcher, so it waits only
-# long enough to slow it down.
+# A client without a valid token must not occupy a watcher's slot, so it waits only long
+# enough to be slowed down.
 STRANGERS_WAIT_S = 5.0
 
 _EMPTY_LISTS = (
@@ -88,7 +88,7 @@ class MissingFeatures:
         return web.json_response([], headers=headers)
 
     async def _held(self, request: Request) -> Held | None:
-        """Watch for a change that never comes: that ends when the replica stops."""
+        """Hold a blocking query until it times out or the replica stops."""
         context, blocking = self._context, options.blocking(request)
         if not blocking.index or HAS_WAITED in request:
             return None

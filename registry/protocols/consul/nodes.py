@@ -1,7 +1,7 @@
-"""Consul's nodes, as records of machines (see ``catalog.instances.machines``). Pure.
+"""Maps Consul's nodes to machine records (see ``catalog.instances.machines``).
 
-``catalog/register`` names its node. On the agent's paths the node is the client's
-machine, and its name is the client's address.
+``catalog/register`` names its node. On the ``agent/`` paths, the node is the client's
+machine, and its name is the client's address. This module does no I/O.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -18,9 +18,9 @@ from registry.support.names import prefix_patterns
 
 # The id of the check that shows the maintenance of a node.
 MAINTENANCE = "_node_maintenance"
-# With the id of a service, the same for that service.
+# The prefix of the check id that shows a service's maintenance. The service id follows.
 SERVICE_MAINTENANCE = "_service_maintenance:"
-# Stands in the ids of the records of a maintenance that `agent/maintenance` has begun.
+# Part of the id of each maintenance record that `agent/maintenance` creates.
 BY_AGENT = "/agent"
 
 
@@ -44,7 +44,7 @@ def annotated(catalog: Catalog, key: str, value: str) -> Iterator[Registration]:
 
 
 def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:
-    """Yield the registrations that are shown on a node. The caller must not pause."""
+    """Yield the registrations shown on a node. Do not await while iterating."""
     yield from annotated(catalog, annotations.NODE, node)
     for each in at_host(catalog, node):
         has_node = annotations.text(each, annotations.NODE)
@@ -63,7 +63,7 @@ def overlaps(record: Registration, services: Collection[str]) -> bool:
 
 
 def describing(name: str, records: Iterable[Registration]) -> Registration | None:
-    """Return the record that says last what the node with this name is like."""
+    """Return the record that best describes a node: the newest registered one."""
     named = (
         record
         for record in records
@@ -79,7 +79,7 @@ def is_registered(record: Registration) -> bool:
 
 
 def meta_of(source: Registration) -> dict[str, str]:
-    """Return the metadata of a record, or what a service has stored of its node's."""
+    """Return a node's metadata, from its record or from the copy in a service."""
     meta: Mapping[str, Any] = source.metadata
     if not source.is_machine:
         meta = annotations.json_object(source, annotations.NODE_META)

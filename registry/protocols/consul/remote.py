@@ -1,12 +1,12 @@
-"""How Consul's clients see the instances of other datacenters. Pure.
+"""How Consul's clients see the instances of other datacenters. No I/O.
 
-With ``?dc=west`` a copy has the name, the id and the node that it has in the west.
+With ``?dc=west``, a copy has the same name, id and node as in the datacenter west.
 
 A stand-in is listed among our own instances, and gateways join checks and services by
-node and id. Under its own names, it would share the failure or the maintenance of a
-namesake here. So its node and its id end in ``.west``, as Consul's members do in the
-WAN. Rejected: ``@west``. Templates name HAProxy's servers after nodes and ids, and
-HAProxy does not start with such a name.
+node and id. With its original node and id, it would inherit the failure or maintenance
+of a local instance with the same names. So its node and its id end in ``.west``, as
+Consul's members do in the WAN. The suffix ``@west`` would not work: templates name
+HAProxy's servers after nodes and ids, and HAProxy refuses to start with such a name.
 """
 
 from collections.abc import Callable, Iterator
@@ -33,7 +33,7 @@ def as_seen(registration: Registration) -> Registration:
 
 
 def refuse_id(catalog: Catalog, consul_id: str, may_see: Callable[[str], bool]) -> None:
-    """Raise RemoteInstance if an id that is none of ours names a remote instance."""
+    """Raise RemoteInstance if an id that is unknown locally names a remote instance."""
     copy = catalog.registration(consul_id) if is_remote(consul_id) else None
     if copy is not None and may_see(copy.name):
         raise _refusal(consul_id, copy)
@@ -54,7 +54,7 @@ def refuse_node(catalog: Catalog, node: str, may_see: Callable[[str], bool]) -> 
 def _stand_ins(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Iterator[Registration]:
-    """Yield those that may have an id or a node with this name, ``as_seen``."""
+    """Yield the stand-ins, ``as_seen``, whose id or node may be ``name``."""
     base, _, there = name.rpartition(".")
     if not (base and catalog.failovers.has_link(there)):
         return

@@ -22,7 +22,7 @@ from registry.http.warnings import bounded
 from registry.protocols.plain_errors import plain_error
 
 PREFIX = "/eureka/"
-# Holds the cause of a 404, because that answer has no body.
+# Holds the cause of a 404, because that response has no body.
 CAUSE_HEADER = "X-Registry-Cause"
 
 # The base paths of Spring and Netflix. Some clients double the slash at the end.
@@ -39,7 +39,8 @@ _SEND_TOKEN = "Eureka's clients send it in their URL: http://any:TOKEN@HOST/eure
 def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
     """Put routes such as ``/apps/{app}`` under each base, also with a final slash."""
     return [
-        # aiohttp's own pattern refuses braces, as in a placeholder that was not filled.
+        # aiohttp's default pattern refuses braces, which occur in unfilled
+        # placeholders.
         replace(
             route, path=base + _PART.sub(r"{\1:[^/]+}", route.path) + end, is_fast=True
         )
@@ -55,7 +56,7 @@ def authorization(request: Request) -> str | None:
 
 
 def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
-    """Raise NoLeader after a long silence, so that the client tries its next server."""
+    """Raise NoLeader if the leader is long silent, so the client tries elsewhere."""
     silent_s = discovery.silent_ms() / 1000
     if silent_s > longest_s:
         raise NoLeader(
@@ -69,7 +70,8 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
     if isinstance(error, NotFound) and not error.detail:
         return plain_error(error, status, _NO_SUCH_PATH)
     if status == web.HTTPNotFound.status_code:
-        # Java's clients would read a body as an instance, fail, and not register again.
+        # Java's clients would try to parse a body as an instance, fail, and never
+        # re-register.
         response = plain_error(error, status, "")
         (cause,) = bounded([text])
         cause = cause.encode("ascii", "backslashreplace").decode()
@@ -77,7 +79,7 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
         return response
     if isinstance(error, Unauthenticated):
         response = plain_error(error, status, f"{text}. {_SEND_TOKEN}")
-        # Some clients send the login of their URL only after this challenge.
+        # Some clients send the credentials in their URL only after this challenge.
         response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
         return response
     if isinstance(error, RegistrationChanged | ServiceIdTaken):

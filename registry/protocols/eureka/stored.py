@@ -29,7 +29,7 @@ from registry.wire.fields import NAME, SERVICE_ID
 
 # The catalog reads the application and the VIP addresses in it.
 ANNOTATION = name_claims.EUREKA
-# The reason of a maintenance that is an override; the status is appended.
+# The prefix of the maintenance reason that marks an override. The status follows.
 OVERRIDE_REASON = "Eureka's status override: "
 
 _DECODER = msgspec.json.Decoder(Original)
@@ -55,7 +55,7 @@ def service_id_of(app: str, instance_id: str) -> ServiceId:
 def short_id_of(registration: Registration) -> str:
     """Return the id that 0.2.0 gave a registration; empty if it still has that id."""
     for key, value in registration.annotations:
-        # Few have an alias, and the others need not be decoded.
+        # Few registrations have an alias, so skip decoding the others.
         if key == ANNOTATION and '"alias":' in value and not registration.datacenter:
             said = _DECODER.decode(value)
             is_amazons = said.data_center_name == "Amazon"
@@ -107,7 +107,7 @@ def as_annotation(original: Original) -> tuple[str, str]:
 
 
 def original_of(described: InstanceDescription) -> Original | None:
-    """Return what Eureka's client said; None if another API made the registration."""
+    """Return what the Eureka client sent, or None if another API registered it."""
     for key, value in described.annotations:
         if key == ANNOTATION:
             return _DECODER.decode(value)
@@ -115,7 +115,7 @@ def original_of(described: InstanceDescription) -> Original | None:
 
 
 def machine_of(host: str, original: Original) -> tuple[str, ...]:
-    """Return the field ``machine``: an instance is also on that of its ``ipAddr``."""
+    """Return the field ``machine``, which includes the machine of ``ipAddr``."""
     address = original.ip_address
     if not is_host(address) or is_loopback(address) or is_wildcard(address):
         return ()

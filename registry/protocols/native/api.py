@@ -1,4 +1,4 @@
-"""The whole API: all groups of endpoints, and the description that is made of them."""
+"""The whole API: all groups of endpoints, and the OpenAPI document built from them."""
 
 import asyncio
 from functools import cache
@@ -47,7 +47,7 @@ from registry.protocols.native.stream.endpoint import EventsApi
 
 
 class DocsApi(Endpoints):
-    """Handlers of the description, which is built at the first request and cached."""
+    """Serves the OpenAPI document, which is built on the first request and cached."""
 
     subject = "Running"
 

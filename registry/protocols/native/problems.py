@@ -1,4 +1,4 @@
-"""The errors that each kind of request can answer."""
+"""The errors that each kind of request can return."""
 
 from collections.abc import Iterator
 from math import inf

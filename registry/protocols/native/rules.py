@@ -9,22 +9,22 @@ from registry.protocols.native.messages import options, parameters
 
 
 def named(request: Request) -> Iterable[str]:
-    """The service in the path. Raises InvalidField if the name is not valid."""
+    """Return the service in the path. Raises InvalidField for an invalid name."""
     return (parameters.ANY_NAME.read(request),)
 
 
 def named_own(request: Request) -> Iterable[str]:
-    """Like ``named``, where no right would permit a remote service."""
+    """Like ``named``, but refuse a remote service, which no permission could allow."""
     return (parameters.NAME.read(request),)
 
 
 def listed(request: Request) -> Iterable[str]:
-    """All services, unless the handler decides by ``permitted.part_of``."""
+    """Return all services, or none if the handler filters by ``permitted.part_of``."""
     return () if options.PERMITTED.read(request.query) else (EVERY,)
 
 
 def watched(request: Request) -> Iterable[str]:
-    """The services in the query; without any: all."""
+    """Return the services in the query, or all services if it names none."""
     names = options.WATCHED.read(request.query)
     return listed(request) if names is None else names
 
@@ -35,7 +35,7 @@ ALL = Rule(Right.DISCOVER, every)
 BACKUP = Rule(Right.BACKUP, every)
 READ_ADMIN = Rule(Right.ADMIN, every, is_local=True, is_secret=True)
 READ = Rule(Right.DISCOVER, named)
-# The handlers keep to the services of the client's token.
+# The handlers restrict the results to the services that the token may discover.
 READ_SOME = Rule(Right.DISCOVER)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
 DECLARE = Rule(Right.REGISTER, named_own, is_local=True)

@@ -3,7 +3,7 @@
 People also send the lists of Consul or Docker under this name, and earlier versions
 ignored the field. So a check counts only if it is in our form: it has a ``kind`` or a
 ``path``, no unknown field and no wrong value. Any other is left out with a warning, and
-the rest of the list still counts. A time or a threshold is brought within its limits,
+the rest of the list still counts. A duration or a threshold is clamped to its limits,
 with a warning.
 
 A read shows only the result of each check. If a client writes that result back, it
@@ -55,7 +55,7 @@ MAX_TEXT_LENGTH = 512
 MAX_HEADERS = 64
 EXAMPLE = '[{"id": "db", "kind": "http", "path": "/health/db"}]'
 
-# The warnings which say that a registration lacks a check that its client has meant.
+# Matches the warnings that say that a check which the client intended was not stored.
 LOST_CHECK = re.compile(
     r"^checks\S* does not count|did you mean (checks?|health_endpoint)\?$"
 )
@@ -66,7 +66,7 @@ _KINDS = (*_PROBED, REPORTED_KIND)
 # A method or the name of a header (RFC 9110).
 HTTP_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _METHOD = re.compile(r"[A-Za-z][A-Za-z_-]{0,15}")
-# The probe frames its request itself.
+# The probe sets these framing headers itself.
 FRAMING_HEADERS = frozenset(("content-length", "transfer-encoding", "trailer"))
 _RESULT_FIELDS = frozenset(("id", "name", "kind", "state", "output", "since"))
 
@@ -104,7 +104,7 @@ _HEADER = {"anyOf": [STRING.schema, list_schema(STRING.schema, MAX_HEADERS)]}
 _LONG_TIME = seconds(limits.MIN_TTL_SECONDS, limits.MAX_TTL_SECONDS)
 _OF_CHECK = {field.name: field for field in checks.ROWS}
 
-# Each row with the kinds of checks that it counts for.
+# Each field, with the kinds of checks that it applies to.
 _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
     (
         Field(
@@ -187,7 +187,7 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         _KINDS,
     ),
 )
-# Serializers write these for what is not set; 0 is equal to false.
+# Serializers write these values for unset fields. 0 also matches false.
 _UNSET: tuple[object, ...] = ("", 0, [], {})
 _TABLE: Table = tuple(replace(field, unset=_UNSET) for field, _ in _ROWS)
 _COUNTS_FOR = {field.name: kinds for field, kinds in _ROWS}
@@ -297,7 +297,7 @@ def _parse(sent: Fields, place: int, own: checks.Checked, warn: Warn) -> NamedCh
 
 
 def _within_limits(sent: Fields, path: str, warn: Warn) -> Fields:
-    """One number beyond its limit must not leave an instance without any check."""
+    """Clamp numbers, so one bad value does not leave an instance without a check."""
     fields = dict(sent)
     for name, (low, high) in _BOUNDS.items():
         read = scalars.seconds if name.endswith("_seconds") else scalars.whole_number
@@ -309,7 +309,7 @@ def _within_limits(sent: Fields, path: str, warn: Warn) -> Fields:
 
 
 def _endpoint(found: dict[str, Any], own: checks.Checked, field: str) -> str:
-    """Return what an HTTP check requests. Its scheme replaces ``tls`` in ``found``."""
+    """Return an HTTP check's path or URL. Moves ``tls`` from ``found`` into the URL."""
     host, port = found.get("host", own.host), found.get("port", own.port)
     endpoint: str = found.get("path", checks.DEFAULT_PATH)
     if not is_endpoint(endpoint, host, port):

@@ -1,9 +1,10 @@
 """The field ``check`` of a registration: how its instance is checked.
 
-People also send what other software calls a check. Where that can mean only one thing
-it is translated, and a warning shows the translation. Otherwise the instance gets a
-lenient check. Some of these services send heartbeats and would fail any probe; others
-send none, and rely on a probe of their own port.
+People also send checks in the formats of other software. If such a check is
+unambiguous, it is translated, and a warning shows the translation. Otherwise the
+instance gets a lenient check, which suits both kinds of these services: some send
+heartbeats and would fail any probe, while others send none and rely on a probe of their
+own port.
 """
 
 from dataclasses import replace
@@ -57,12 +58,12 @@ DEFAULT_PATH = "/health"
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
-# Answers mark a lenient check with this field, and `registry import` sends it back.
+# Responses mark a lenient check with this field, and `registry import` sends it back.
 LENIENT = "lenient"
 
 
 class Checked(msgspec.Struct, frozen=True, gc=False):
-    """What a check needs to know of its instance."""
+    """The fields of an instance that parsing its check needs."""
 
     host: str
     port: int
@@ -85,8 +86,8 @@ def _path(value: object, field: str, reading: _Checking) -> str:
     return path
 
 
-# The other words are those of Consul, Nomad, Kubernetes, docker compose, Eureka and
-# load balancers. Here they are translated, not only suggested.
+# ``other_words`` has the field names of Consul, Nomad, Kubernetes, docker compose,
+# Eureka and load balancers. For checks, they are translated, not only suggested.
 ROWS: Table = (
     Field(
         "kind",
@@ -150,10 +151,10 @@ _DOCUMENTED = frozenset(FIELDS)
 _KNOWN = KnownFields(_TABLE)
 _OWN_NAMES = Names(FIELDS)
 
-# What is checked, in the words of others; the value says where.
+# Other software names the field after the kind of check, with the target as its value.
 _TARGETS = ("http", "https", "tcp", "grpc")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
-# What the registry cannot do from outside.
+# Marks the kinds of checks that the registry cannot run remotely, such as scripts.
 _IMPOSSIBLE = "impossible"
 # All words that a check of other software may have, and what they mean.
 _WORDS = Names(
@@ -182,12 +183,12 @@ _WORDS = Names(
 )
 
 
-# By what they mean: the names that were sent, and their values.
+# Maps our name of each field to the name that the client sent, and its value.
 _Given = dict[str, tuple[str, object]]
 
 
 def parse_check(value: object, checked: Checked, warn: Warn) -> Check | None:
-    """Parse the field. None: the instance has no check. Raises InvalidField."""
+    """Parse the field. Return None if there is no check. Raises InvalidField."""
     if isinstance(value, str):
         value = _of_text(value.strip())
     if not isinstance(value, dict):
@@ -211,7 +212,7 @@ def _parse(checked: Checked, sent: Fields) -> Check:
 
 
 def _of_text(given: str) -> Fields:
-    """Return the object for a check that is only a kind or an address."""
+    """Convert a check that was sent as a string (a kind or an address) to an object."""
     if given.lower() in _TARGETS:
         return {"type": given}
     if given.startswith("/") or "://" in given:
@@ -282,7 +283,7 @@ def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check
 
 
 def _other_probe(given: _Given, host: str) -> OtherProbe | None:
-    """Return the probe that was asked for, if it is of some port of this host."""
+    """Return the requested probe, if its target is a port on the instance's host."""
     places = (given[word][1] for word in ("port", *_TARGETS, "path") if word in given)
     port = next(filter(None, map(_port_in, places)), 0)
     there = Checked(host, port, "")
@@ -296,7 +297,7 @@ def _other_probe(given: _Given, host: str) -> OtherProbe | None:
 
 
 def _port_in(place: object) -> int:
-    """Return the port of an address as ``here`` takes it; 0 if it names none."""
+    """Return the port of an address in any form that ``here`` accepts, or else 0."""
     address = str(place.get("port") if isinstance(place, dict) else place)
     address = f":{address}" if address.isdigit() else address
     try:
@@ -323,7 +324,8 @@ def _aim(given: _Given, checked: Checked) -> str:
     elif "kind" in given or "path" in given:
         name, value = given.get("kind", ("kind", DEFAULT_KIND))
         kind = _WORDS.meant(str(value))
-        if kind not in _TARGETS:  # A documented name gets the usual error.
+        # With our own field name, a wrong value gets the usual error later.
+        if kind not in _TARGETS:
             return impossible if name == "kind" else name
         name, value = given.get("path", ("path", True))
     else:
@@ -336,16 +338,16 @@ def _aim(given: _Given, checked: Checked) -> str:
 
 
 def fields_of(check: Check, host: str) -> Fields:
-    """Return a check as answers show it: without what follows the settings."""
+    """Return a check as responses show it, without the fields that use defaults."""
     fields = {name: value for name in FIELDS if (value := getattr(check, name))}
     return fields | lenient_fields(check.other, host) if check.is_lenient else fields
 
 
 def lenient_fields(other: OtherProbe | None, host: str) -> Fields:
-    """Return what answers add to a lenient check of an instance at ``host``."""
+    """Return the extra response fields of a lenient check at ``host``."""
     fields: Fields = {LENIENT: True}
     if other is not None:
-        # In Consul's words, which are read as the same probe again.
+        # Use Consul's format, which parses to the same probe if it is written back.
         address = host_port(host, other.port)
         url = f"{other.kind}://{address}/{other.path.removeprefix('/')}"
         is_url = other.kind == "http" and not other.path.startswith("/")
@@ -367,10 +369,10 @@ def _shown(check: Check) -> str:
 def here(
     kind: str, value: object, checked: Checked, *, by_any_name: bool = True
 ) -> tuple[str, str] | None:
-    """Return the kind and the path of a check; None if it is of another instance.
+    """Return a check's kind and path, or None if it targets another address.
 
-    ``value`` is an address, a port, an object as in Kubernetes, or true. It may have
-    another name of the registered host, unless ``by_any_name`` is False.
+    ``value`` is an address, a port, an object as in Kubernetes, or true. It may use
+    another name for the registered host, unless ``by_any_name`` is False.
     """
     if value is True:
         value = DEFAULT_PATH if kind == "https" else ""
@@ -408,7 +410,7 @@ def here(
 
 
 def _may_be_same(host: str, other: str) -> bool:
-    """Return True for a name and an address, and for a short and a full name.
+    """True if two hosts may be the same: a name and an IP, or a short and a full name.
 
     Services register with one of them and name the other in the check.
     """
@@ -422,7 +424,7 @@ def _is_address(host: str) -> bool:
 
 
 def _address(kind: str, probe: Fields, own_port: int) -> str:
-    """Return the address of a probe in the words of Kubernetes."""
+    """Return the address of a probe that is written in Kubernetes' format."""
     port, host = str(probe.get("port")), probe.get("host") or "localhost"
     if not port.isdigit():  # A named port of a container.
         port = str(own_port)

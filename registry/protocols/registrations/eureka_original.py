@@ -18,9 +18,9 @@ class EurekaStatus(StrEnum):
 
 
 class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What a client said of its instance, and callers get back, but for secrets.
+    """What a Eureka client sent about its instance. Callers get it without secrets.
 
-    Its metadata and its lease are in the registration's own fields.
+    The metadata and the lease are stored in the registration's own fields.
     """
 
     # In upper case.
@@ -53,7 +53,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     sid: str = ""
     # The lease that the client sent; 0 if that is the registration's TTL.
     duration_s: int = 0
-    # The id that Netflix's own server would give the instance, if that is another one.
+    # The id that Netflix's own server would give the instance, if it differs from ours.
     alias: str = ""
     # The entries that are beyond the limits of the registration's own metadata.
     more_metadata: dict[str, str] = {}

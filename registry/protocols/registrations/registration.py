@@ -67,17 +67,17 @@ from registry.wire.fields import (
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}
 
 
-# A text that can stand for a list with one tag. Other texts are unsplit lists.
+# A string that is accepted as a single tag. Other strings look like unsplit lists.
 _ONE_TAG = re.compile(r"[^\s,;\[{][^\s,;]*")
 
-# How loopback and wildcard hosts begin.
+# The prefixes of hosts that may be loopback or wildcard addresses.
 _NEAR = ("0", ":", "[", "127.", "l", "L")
 
 _NOT_YET = "does not count until `registry upgrade finalize` has been run"
 
 
 class Terms(msgspec.Struct, frozen=True, gc=False):
-    """What the registry offers to the client of a registration."""
+    """The settings and permissions that apply when a registration is parsed."""
 
     settings: RegistrationDefaults = RegistrationDefaults(ttl_seconds=0.0)
     rules: SchemaRules = rules_of(commands.SCHEMA)
@@ -91,7 +91,7 @@ _ANY_TERMS = Terms()
 
 
 class Registering(Reading, gc=False):
-    """A registration while it is checked."""
+    """The state of a registration while it is being validated."""
 
     warn: Warn = ignore
     # The client's address; empty if it came through a Unix socket.
@@ -122,7 +122,8 @@ def _by_rules(
         )
         raise invalid("host", rule)
     if sent.get("elected") is True and isinstance(tags := sent.get("tags"), list):
-        # This is a leader as a read has shown it. A stored tag would outlast the lead.
+        # The client wrote back an elected leader. Drop the tag, or it would outlast the
+        # leadership.
         sent = {**sent, "tags": [tag for tag in tags if tag != LEADER]}
     request = _KNOWN.read(sent, partial(_parse, warn, peer, terms, sent.keys()), warn)
     if request.checks:
@@ -164,7 +165,7 @@ def _has_full_check(check: Check | None, health_endpoint: str) -> bool:
 def _warn_of_changes(
     request: RegistrationRequest, settings: RegistrationDefaults, warn: Warn
 ) -> None:
-    """Name each number of the request that its checks will not obey."""
+    """Warn about each number in the request that is overridden or ignored."""
     ttl_s, check = request.ttl_seconds, request.check
     if check is not None and check.expected_status and check.kind != DEFAULT_KIND:
         warn(f"check.expected_status does not count for a check of kind {check.kind}")
@@ -215,10 +216,10 @@ def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[st
 
 
 def _was_ignored(field: str, reading: Registering) -> bool:
-    """Return True if version 0.1.0 accepted this body without the field.
+    """True if 0.1.0 would have accepted this body, but ignored the field.
 
     That version knew only the documented spelling. So a field in another spelling must
-    not take living instances off the list.
+    not cause live instances to become unlisted.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)
@@ -346,8 +347,8 @@ def _check_metadata_value(value: object, field: str, key: str) -> None:
         rule = f"must be a string, number or boolean, not {kind_of(value)}"
         raise invalid(f"{field}.{key}", rule)
     low, high = limits.MIN_METADATA_INTEGER, limits.MAX_METADATA_INTEGER
-    # orjson reads a whole number beyond 64 bits as a rounded fraction, so the lower
-    # bound as a fraction may stand for a whole number just below it.
+    # orjson parses an integer beyond 64 bits as a rounded float. So a float equal to
+    # the lower bound may have been an integer just below it.
     if not low <= value <= high or (value == low and isinstance(value, float)):
         raise invalid(f"{field}.{key}", f"must be from {low} to {high}")
 
@@ -433,10 +434,11 @@ def _initial_status(value: object, field: str, reading: Registering) -> Status |
 
 
 def _is_unintended(field: str, reading: Registering) -> bool:
-    """Return True if the instance would never be listed, but was by version 0.1.0.
+    """True if the instance would never be listed, although 0.1.0 listed it.
 
-    That version ignored other spellings of the field, and made a check of any object.
-    If neither applies, the service may intend to end the status with a heartbeat.
+    That version ignored other spellings of the field, and treated any object as a
+    check. If neither applies, the service may intend to end "starting" with a
+    heartbeat.
     """
     parsed = reading.parsed
     endpoint = parsed.get("health_endpoint", "")
@@ -465,8 +467,9 @@ _SERVICE_ID = _identifier(
     SERVICE_ID, limits.MAX_SERVICE_ID_LENGTH, limits.SERVICE_ID_RULE
 )
 
-# In the order in which they are checked: the error names the first wrong field, and
-# some checks need the fields above them. The other words are Consul's and Eureka's.
+# The fields are validated in this order: the error names the first invalid field, and
+# some checks need the fields above them. ``other_words`` has Consul's and Eureka's
+# names.
 _ROWS: Table = (
     Field(
         "host",

@@ -1,7 +1,7 @@
-"""The annotations that cross a link: those that any caller of Consul or Eureka gets.
+"""The annotations that a link copies: those that Consul or Eureka show to any caller.
 
-The source takes out what is secret or barred. The other side checks what arrives,
-because the readers of both protocols trust a stored annotation.
+The source removes secrets and blocked names. The receiving datacenter validates what
+arrives, because the readers of both protocols trust a stored annotation.
 """
 
 from collections.abc import Collection
@@ -18,7 +18,7 @@ from registry.state.catalog.instances.name_claims import EUREKA, SPELLING
 from registry.support.wording.redaction import redact_url
 from registry.wire.fields import invalid
 
-# The text that stands for a secret in a URL can be longer than the secret.
+# The placeholder for a secret in a URL can be longer than the secret.
 MAX_BYTES = 2 * limits.MAX_ANNOTATIONS_BYTES
 # Only on a copy: "true" if a check of the instance warns. Copies have no checks.
 WARNS = "consul.warns"
@@ -38,7 +38,7 @@ class _Port(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     default: bool = False
 
 
-# Each key with the type of its JSON; None: it is a plain text.
+# Each key with the type of its JSON value, or None for plain text.
 SHARED: dict[str, Any] = {
     "consul.id": None,
     "consul.node": None,
@@ -93,7 +93,7 @@ def checked(sent: object) -> tuple[tuple[str, str], ...]:
     for key, value in pairs:
         try:
             if key in _DECODERS:
-                # Answers are written by orjson, whose numbers have 64 bits.
+                # Responses are written by orjson, which only supports 64-bit numbers.
                 orjson.dumps(msgspec.to_builtins(_DECODERS[key].decode(value)))
         except (msgspec.DecodeError, orjson.JSONEncodeError, RecursionError) as error:
             raise invalid(f"annotations.{key}", f"is not valid: {error}") from None

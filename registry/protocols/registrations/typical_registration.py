@@ -1,10 +1,11 @@
-"""The quick way through ``registration.py`` for what nearly all clients send.
+"""A fast path for parsing the registrations that nearly all clients send.
 
-This parser takes a body only if the table would take it with the same values and
-without a warning. It leaves all other bodies to the table. It requires:
+This parser accepts a body only if the table in ``registration.py`` would accept it with
+the same values and without a warning. It leaves all other bodies to the table. It
+requires:
 
-- Text is ASCII without escapes. Then all of it is printable, as JSON allows no control
-  characters, and as long in the body as in the value.
+- Text is ASCII without escapes. Then it is all printable, as JSON allows no control
+  characters, and it has the same length in the body and in the value.
 - The body is so short that its tags and metadata cannot be too long.
 - There is no unknown field, and no 0 that may mean that a field is not set.
 """
@@ -22,7 +23,7 @@ from registry.model import RegistrationRequest
 from registry.state.catalog import limits
 from registry.wire.fields import NAME, SERVICE_ID, Schema, Table
 
-# A fraction may become longer when it is written again, up to this.
+# A float may grow to this length when it is serialized again.
 _MAX_NUMBER_CHARS = 24
 MAX_BODY_BYTES = min(
     limits.MAX_TAGS_BYTES,
@@ -30,8 +31,8 @@ MAX_BODY_BYTES = min(
 )
 _BACKSLASH, _DELETE = 0x5C, 0x7F
 
-# The fields that ``parse`` below passes on. It names each of them, because that is a
-# fifth faster than any general way. A body with another field is left to the table.
+# The fields that ``parse`` below supports. It names each one explicitly, which is 20%
+# faster than a generic approach. A body with any other field is left to the table.
 _FIELDS = (
     *("name", "host", "port", "service_id", "ttl_seconds", "health_endpoint"),
     *("metadata", "tags", "zone", "weight", "version"),
@@ -56,7 +57,7 @@ class Typical(Protocol):
 
 
 def typical(table: Table, near: tuple[str, ...]) -> Typical:
-    """Return the parser. It leaves hosts that begin as in ``near`` to the table."""
+    """Build the parser. Hosts with a prefix in ``near`` are left to the table."""
     rows = [(f, _type_of(f.kind.schema)) for f in table if f.name in _FIELDS]
     body_type = msgspec.defstruct(
         "Typical",

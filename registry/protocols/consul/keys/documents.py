@@ -56,5 +56,5 @@ def json_reply(
 
 
 def boolean_reply(is_true: bool) -> Reply:
-    """Return the answer to a write."""
+    """Return the response to a write: ``true`` or ``false``."""
     return Reply(200, _JSON, b"true" if is_true else b"false")

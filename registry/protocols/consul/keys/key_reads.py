@@ -1,4 +1,4 @@
-"""``GET /v1/kv/KEY``: one key. It passes the reads of trees on."""
+"""``GET /v1/kv/KEY``: reads one key, and delegates prefix reads to ``tree_reads``."""
 
 from functools import partial
 
@@ -20,15 +20,18 @@ from registry.state.keys.limits import KIB, MIB
 from registry.state.keys.records import Pair
 from registry.state.keys.store import NEVER_CHANGED
 
-# The readers of a larger value share its JSON: a change may wake thousands of them.
+# The JSON of a value above this size is cached, because one change may wake thousands
+# of readers.
 SHARED_FROM_BYTES, MAX_SHARED_BYTES = 8 * KIB, 16 * MIB
-# A raw value has the origin of the console, so no browser may take it for a page.
+# A raw value is served from the console's origin, so browsers must not render it as
+# HTML.
 _RAW = (
     ("Content-Type", "text/plain"),
     ("X-Content-Type-Options", "nosniff"),
     ("Content-Security-Policy", "sandbox"),
 )
-# Only a header, and no warning in the log: Spring looks into such folders all the time.
+# This hint is only a header and is not logged, because Spring constantly reads folders
+# that it has no permission for.
 _HIDDEN = (HEADER, "The token may read no key with this prefix: see its read_keys.")
 
 
@@ -42,7 +45,7 @@ class KeyReads:
         )
 
     async def get(self, request: Request) -> Answer:
-        """Answer a read. The options count by their presence."""
+        """Handle a read. An option is on if it is present, whatever its value."""
         query = request.query
         if "keys" in query or "recurse" in query:
             if rights.is_hidden(request, prefix := options.key_of(request)):

@@ -18,7 +18,7 @@ _VERBS = {
     "acquire": Verb.LOCK,
     "release": Verb.UNLOCK,
 }
-# OpenTofu cuts its state into pieces if the text has "too large".
+# OpenTofu splits its state into chunks if the error message contains "too large".
 TOO_LARGE = f"Request body too large, max size: {MAX_VALUE_BYTES} bytes"
 
 

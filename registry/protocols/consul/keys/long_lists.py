@@ -1,6 +1,6 @@
 """Renders lists of pairs or names in pieces, each of which takes about a millisecond.
 
-Each piece that is not empty begins with a comma. So a reader can go on at any place.
+Each non-empty piece begins with a comma, so rendering can resume at any position.
 """
 
 from bisect import bisect_right
@@ -13,25 +13,26 @@ from registry.protocols.consul.keys.documents import pair_document
 from registry.state.keys.limits import KIB
 from registry.state.keys.records import Pair
 
-# A piece ends after so many pairs, or once their keys and values have this size.
+# A piece ends after this many pairs, or once their keys and values have this size.
 PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB
 
 
 class Form(NamedTuple):
-    """How a client wants to see a tree."""
+    """The format in which a client wants a tree."""
 
-    # None: whole pairs. Otherwise names, each up to this text if it is not empty.
+    # None lists whole pairs. A string lists only key names, each cut off after this
+    # separator unless it is empty.
     separator: str | None
     is_pretty: bool
 
     @property
     def ending(self) -> bytes:
-        """What follows the last piece."""
+        """The bytes that close the list after the last piece."""
         return b"\n]" if self.is_pretty else b"]"
 
 
 def piece_of(documents: Iterable[object], *, is_pretty: bool = False) -> bytes:
-    """Return some items of a list."""
+    """Serialize items as a fragment of a JSON list, with a leading comma."""
     if not (items := list(documents)):
         return b""
     text = memoryview(orjson.dumps(items, option=orjson.OPT_INDENT_2 * is_pretty))
@@ -45,7 +46,7 @@ def pieces_of_tree(
     is_readable: Callable[[str], bool] | None,
     at: int = 0,
 ) -> Iterator[tuple[bytes, int]]:
-    """Yield the pieces from ``at`` on, each with the place of the next pair."""
+    """Yield the pieces from offset ``at`` on, each with the offset of the next pair."""
     separator = form.separator
     while at < len(pairs):
         documents: list[object] = []
@@ -69,7 +70,7 @@ def pieces_of_tree(
 
 
 def _behind(pairs: list[Pair], folder: str, at: int) -> int:
-    """Return the first place from ``at`` on whose key is not in a folder."""
+    """Return the first offset from ``at`` on whose key is outside ``folder``."""
     if at == len(pairs) or not pairs[at].key.startswith(folder):
         return at
     return bisect_right(pairs, folder, at, key=lambda pair: pair.key[: len(folder)])

@@ -1,11 +1,12 @@
-"""Which sessions end when their machine leaves, or is removed.
+"""Decides which sessions end when their machine leaves or is removed.
 
-Ending the session of a living holder makes two holders. So a session ends only if its
-node certainly stands for one machine. On the shared agent, the client's address does
-not, as NAT may hide many machines. Neither does the name of a replica.
+Ending the session of a lock holder that is still alive would allow two holders. So a
+session ends only if its node name certainly identifies a single machine. On the shared
+agent, the client's address does not, because NAT may hide many machines behind it.
+Neither does the name of a replica.
 
-This is decided when the session begins, because the settings and the replicas may have
-changed by the time that its node goes.
+The decision is made when the session is created, because the settings and the replicas
+may have changed by the time its node is removed.
 """
 
 from registry.http.access.grants import Right
@@ -29,9 +30,11 @@ _FOREIGN = "the token may not destroy them"
 
 
 def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool:
-    """``is_own_node``: the creator has named the node, or has an agent of its own.
+    """True if a new session should end when its node is removed.
 
-    A session with a TTL ends by itself, and its holder counts on that time.
+    ``is_own_node`` is true if the session's creator named the node or has its own
+    agent. A session with a TTL never ends early, because its holder relies on that
+    time.
     """
     return is_own_node and not (terms.lasts_s or agents.is_replica(terms.node, context))
 
@@ -39,8 +42,9 @@ def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool
 async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Headers:
     """End the sessions of the writer's machine. The writer must have caught up.
 
-    ``doubt`` says why holders may still run there. Return a header that says why
-    sessions stay. ``GET /why`` must not show it, as its readers need no right for keys.
+    ``doubt`` is a reason why lock holders may still be running on the machine. Return a
+    header that explains why any sessions remain. ``GET /why`` must not show that text,
+    because its readers need no permission for keys.
     """
     context, node = writer.context, writer.client.machine
     if not rights.patterns(request, Right.READ_KEYS):

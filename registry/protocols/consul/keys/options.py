@@ -1,9 +1,9 @@
 """Reads the key, the options and the body of a request about keys.
 
 Consul redirects a path with the parts ``//``, ``.`` or ``..`` to its clean form. Reads
-follow that redirect, so they get the clean key here, too. Writes go wrong there: Go
-turns them into a GET, and Python drops the body. Here they are refused, since a path
-with an empty variable in it must not change or delete what it does not name.
+follow that redirect, so they get the clean key here, too. The redirect breaks writes:
+Go turns them into a GET, and Python drops the body. We refuse such writes, because a
+path that was built from an empty variable must not change or delete other keys.
 """
 
 import re
@@ -48,7 +48,7 @@ def named_key(request: Request) -> str:
 
 
 def checked(key: str, *, must_be_clean: bool = False) -> str:
-    """Return a key or prefix, if a client may name it. Raises InvalidField."""
+    """Validate a key or prefix, and return it. Raises InvalidField."""
     if rule := key_mistake(key, must_be_clean=must_be_clean):
         raise InvalidField(f"Invalid key {shown(key)}: {rule}", field="key")
     return key
@@ -60,7 +60,7 @@ def writable(key: str) -> str:
 
 
 def number(request: Request, option: str) -> int:
-    """Read a number of 64 bits; 0 if the option is missing. Raises InvalidField."""
+    """Parse an unsigned 64-bit option, or return 0 if absent. Raises InvalidField."""
     if (text := request.query.get(option)) is None:
         return 0
     if not _NUMBER(text) or int(text) > MAX_NUMBER:
@@ -72,10 +72,10 @@ def number(request: Request, option: str) -> int:
 
 
 def one_of(request: Request, *options: str) -> str:
-    """Return the option that a write has; empty: none. Raises InvalidField.
+    """Return which of ``options`` a write has, or "" for none. Raises InvalidField.
 
-    A mistyped ``acquire`` or ``cas`` is refused. Ignoring it would give a plain write,
-    whose ``true`` the client would take for a lock.
+    A mistyped ``acquire`` or ``cas`` is refused. Ignoring it would result in a plain
+    write, and the client would mistake the response ``true`` for an acquired lock.
     """
     for sent in islice(request.query, MAX_SEARCHED):
         if sent not in _OF_WRITES and (likely := _NAMES.nearest(sent)) is not None:
@@ -90,7 +90,7 @@ def one_of(request: Request, *options: str) -> str:
 async def secret_body(
     context: Context, request: Request, max_bytes: int, too_large: str
 ) -> bytes:
-    """Read a body that holds values. The logs of requests must not look into it."""
+    """Read a body that contains values, and hide it from the request logs."""
     try:
         return await context.read_values(request, max_bytes, too_large)
     finally:

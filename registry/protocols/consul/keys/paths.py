@@ -1,8 +1,9 @@
-"""The routes of keys and sessions, and which clients get the answers of 0.3.0.
+"""The routes of keys and sessions, with the behaviour of 0.3.0 as a fallback.
 
-Released programs read optional keys without any right, and also while the cluster has
-no leader. So a client without rights for keys, and every client until the upgrade is
-finalized, finds nothing and cannot write. That answer needs no leader.
+Released programs read optional keys without any permission, even while the cluster has
+no leader. So a client without permissions for keys finds no keys and cannot write. The
+same applies to every client until the upgrade is finalized. These responses need no
+leader.
 """
 
 from collections.abc import Awaitable
@@ -33,12 +34,13 @@ from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 from registry.replication.upgrade import FINALIZE
 from registry.wire.versions import NONE_YET
 
-# The handlers check the rights for each key.
+# The handlers check the permissions for each key.
 _RULE = Rule(Right.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
-# How long to look for a finalized upgrade that this replica has not applied yet.
+# How long to spend catching up, in case this replica has not yet applied the
+# finalization of an upgrade.
 CATCH_UP_S = 1.0
 
 
@@ -105,7 +107,7 @@ class KeyPaths:
         return replace(route, handler=handle)
 
     async def _before_finalize(self, route: Route, request: Request) -> Answer:
-        """Catch up first: the upgrade may be finalized, and this replica behind."""
+        """Catch up first, in case this replica has missed the finalization."""
         context = self._context
         if not is_sure_of_schema(context.view()):
             await context.barriers.barrier(context.deadline_s())
@@ -114,11 +116,13 @@ class KeyPaths:
                 deadline_s = context.clock.now_s() + CATCH_UP_S
                 await context.consensus.barrier(deadline_s=deadline_s)
         rules = context.catalog.rules
-        # A replica with an empty disk has schema 0, and cannot know the agreed one.
+        # A replica with an empty disk has schema 0, and cannot know the cluster's
+        # schema.
         if rules.keys or rules.schema <= NONE_YET:
             return await route.handler(request)
         answer = await self._without_keys(request)
-        if isinstance(answer, Held):  # The first key may come while it waits.
+        # The first key may be written while the request waits.
+        if isinstance(answer, Held):
             change = partial(context.key_watches.change, _ALL_KEYS)
             return Held(_ALL_KEYS, change, answer.wait_s)
         return answer

@@ -1,7 +1,8 @@
-"""What all reads of keys and sessions share: how current they are, and their waiting.
+"""Consistency and blocking queries for all reads of keys and sessions.
 
-A read takes a barrier unless it says ``stale``. Consul asks its leader for each plain
-read, so Patroni, Vault and OpenTofu rely on that without saying ``consistent``.
+A read waits for a read barrier unless it has the option ``stale``. Consul sends each
+plain read to its leader, and Patroni, Vault and OpenTofu rely on that without asking
+for ``consistent``.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from registry.state.catalog.records import POSITION_BITS
 
 # Set once a request has passed a barrier. Every later state is current enough for it.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
-# A longer answer is kept for the fast path only if it is read with ``stale``.
+# A longer response is cached for the fast path only if it is read with ``stale``.
 MAX_KEPT_BYTES = 16 * 1024
 
 
@@ -41,7 +42,7 @@ class Queries:
         return "stale" in query
 
     async def reach(self, request: Request) -> None:
-        """Wait until this replica may answer. Raises subclasses of RegistryError."""
+        """Wait until the state is current enough for a read. Raises RegistryError."""
         context = self._context
         if self.is_stale(request):
             await context.reach()
@@ -53,7 +54,7 @@ class Queries:
                     request, "max_stale"
                 ) or options.is_consistent(request):
                     raise
-                own = copy(error)  # Other readers may have got the same object.
+                own = copy(error)  # Other readers may share the same exception object.
                 cause = error.detail or error.title
                 own.detail = (
                     f"this replica's keys are older than max_stale, and {cause}"
@@ -72,7 +73,7 @@ class Queries:
         version: Callable[[], Hashable],
         render: Callable[[], Reply | None],
     ) -> Reply:
-        """Let the fast path repeat an answer, if it can. See ``Source``."""
+        """Let the fast path cache and repeat a reply, if possible. See ``Source``."""
         if "index" in request.query or "max_stale" in request.query:
             return reply
         if self.is_stale(request):
@@ -85,10 +86,10 @@ class Queries:
         return reply
 
     def held(self, request: Request, subject: Subject, position: int) -> Held | None:
-        """Return the wait of a client that knows the answer at ``position`` already.
+        """Return a ``Held`` if the client has seen ``position`` and must wait.
 
         An index beyond this replica's comes from another cluster, or from a replica
-        that is ahead. Such a client gets the answer at once, with its true index.
+        that is ahead. Such a client gets an immediate response with the true index.
         """
         if not request.query:
             return None
@@ -102,11 +103,11 @@ class Queries:
         return Held(subject, change, blocking.wait_s)
 
     def headers(self, position: int) -> Headers:
-        """Return the headers of an answer. Go's client fails if one is missing."""
+        """Return the response headers. Go's client fails if one is missing."""
         return ((conventions.INDEX_HEADER, str(position)), *self.contact())
 
     def contact(self) -> Headers:
-        """Return the headers that tell of the contact with the leader."""
+        """Return the headers that describe the contact with the leader."""
         return conventions.contact_headers(self._context.view())
 
 

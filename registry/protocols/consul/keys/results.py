@@ -1,4 +1,4 @@
-"""The answer to a transaction that has succeeded. A long one is a stream."""
+"""The response to a successful transaction. A long response is streamed."""
 
 from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial

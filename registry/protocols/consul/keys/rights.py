@@ -33,15 +33,15 @@ def client_name(request: Request) -> str:
 
 
 def patterns(request: Request, right: Right) -> tuple[str, ...]:
-    """Return the keys and prefixes for which the client has a right."""
+    """Return the keys and prefixes for which the client has a permission."""
     grant = judged_grant(request)
     return (EVERY,) if grant is None else grant.patterns(right)
 
 
 def is_hidden(request: Request, prefix: str) -> bool:
-    """True if the client may read no key that could have a prefix.
+    """True if the client may not read any possible key under a prefix.
 
-    Then not even the index may depend on the tree, or it would tell which keys exist.
+    Then not even the index may depend on the tree, or it would reveal which keys exist.
     """
     readable = patterns(request, Right.READ_KEYS)
     is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)
@@ -49,7 +49,7 @@ def is_hidden(request: Request, prefix: str) -> bool:
 
 
 def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:
-    """Return what tells the keys of a tree that the client may read; None: all."""
+    """Return a test for the keys that the client may read, or None if it reads all."""
     grant = judged_grant(request)
     if grant is None or grant.allows_tree(Right.READ_KEYS, prefix):
         return None
@@ -85,7 +85,7 @@ def permit_operation(request: Request, context: Context, operation: Operation) -
 
 
 def why_stranger(request: Request, context: Context) -> str:
-    """Return what is wrong with the token of a ``STRANGER``; empty: nothing."""
+    """Return what is wrong with the token of a ``STRANGER``, or "" if nothing is."""
     try:
         grant = grant_of(request, context.gate, conventions.authorization(request))
     except TokenRequired:
@@ -96,7 +96,7 @@ def why_stranger(request: Request, context: Context) -> str:
 
 
 def note_unknown_token(request: Request, context: Context) -> None:
-    """Let the doctor name a client that misses keys because its token is unknown."""
+    """Record for the doctor that a client gets no keys because its token is unknown."""
     is_read = request.method == "GET" and request.path.startswith("/v1/kv")
     if is_read and context.keys.store.pairs:
         _note(request, context, KEYS_UNKNOWN_TOKEN)
@@ -109,7 +109,7 @@ def _note(request: Request, context: Context, code: TroubleCode) -> None:
 
 
 def name_for_audit(request: Request, operations: Sequence[Operation]) -> None:
-    """Let the audit log name the first key that a transaction writes, or else reads."""
+    """Record the first written key, or else the first read key, for the audit log."""
     if operations:
         first = next((op for op in operations if op.verb in WRITING), operations[0])
         request[parse.SUBJECT] = {

@@ -1,7 +1,7 @@
 """Finds the checks that a new session names, so that the session can end with them.
 
-A session only gets a check of its own node or machine. With another machine's check of
-the same id, it would outlive its client.
+A session is only tied to a check on its own node or machine. If it were tied to another
+machine's check with the same id, it would outlive its client.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,9 +24,10 @@ from registry.support.wording.visible import visible
 def tie_to(
     check_id: str, catalog: Catalog, clients: Sequence[Client], known: Sequence[str]
 ) -> Tie:
-    """Return the tie to a check of the first of these clients that has it.
+    """Return a tie to the check, from the first of ``clients`` that has the check.
 
-    ``known`` has the services whose checks the session may use. Raises SessionRefused.
+    ``known`` lists the services whose checks the session may use. Raises
+    SessionRefused.
     """
     scope = Scope(catalog, lambda name: matches(known, name))
     ties = (tie for client in clients for tie in _ties(check_id, scope, client, known))
@@ -57,7 +58,7 @@ def _ties(
 
 
 def _own(found: IdLookup, client: Client) -> Registration | None:
-    """Return what was found, if the client has registered it, or runs at its host."""
+    """Return the found registration if the client owns it or runs on its host."""
     owner = found.registration
     if owner is None or client.owns(owner):
         return owner

@@ -14,7 +14,7 @@ TTL_FACTOR = 2
 MIN_TTL_S, MAX_TTL_S = 1.0, 86_400.0
 DEFAULT_LOCK_DELAY_S, MAX_LOCK_DELAY_S = 15.0, 60.0
 MAX_TEXT_CHARS = 512
-# In each of the three lists.
+# The limit for each of Checks, NodeChecks and ServiceChecks.
 MAX_CHECKS = 16
 # Consul's check of a node's agent. There are no agents here, so it always passes.
 AGENT_CHECK = "serfHealth"
@@ -72,7 +72,7 @@ def _ids(document: Document, key: str) -> tuple[str, ...]:
 
 
 def _ttl_s(text: str) -> float:
-    """Return a TTL; 0 if there is none. Patroni matches the first words of an error."""
+    """Parse a TTL, or return 0 for none. Patroni matches the errors' first words."""
     if (ttl_s := go_seconds(text or "0")) is None:
         raise SessionRefused(f"Session TTL {shown(text)} invalid: write it as 30s")
     if ttl_s and not MIN_TTL_S <= ttl_s <= MAX_TTL_S:
@@ -87,7 +87,7 @@ def _lock_delay_s(document: Document) -> float:
         return DEFAULT_LOCK_DELAY_S
     if (delay_s := go_seconds(document.get("LockDelay") or 0)) is None:
         raise document.invalid("LockDelay", 'must be a duration, such as "15s"')
-    if 0 < delay_s < 1e-6:  # Consul takes a number below 1,000 for seconds.
+    if 0 < delay_s < 1e-6:  # Consul interprets a number below 1,000 as seconds.
         delay_s = float(round(delay_s * 1e9))
     if delay_s > MAX_LOCK_DELAY_S:
         document.changed("LockDelay", f"was cut to {MAX_LOCK_DELAY_S:g}s")

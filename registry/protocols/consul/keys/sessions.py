@@ -31,7 +31,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.state.keys.records import Session, Tie
 
-# With more sessions, a list is made as its client reads. All may take 25 MB.
+# A list of more sessions is streamed, because the full list can reach 25 MB.
 MAX_UNSTREAMED = 500
 _NEVER_ENDS = "this session outlives its client: give it a TTL or a check"
 _METHODS = {
@@ -70,15 +70,15 @@ class SessionPaths:
             ends_with_node=ends_with_node(terms, context, is_own_node=bool(own_node)),
             user=user_of(request),
         )
-        # Only in a header: clients expect no further field in the body, and the readers
-        # of `GET /why` need no right for keys.
+        # The warnings go only into a header: clients expect no extra field in the body,
+        # and the readers of `GET /why` need no permission for keys.
         headers = tuple(header_of(bounded(warnings)).items())
         return json_reply(request, {"ID": session_id}, headers)
 
     def _ties(
         self, request: Request, named: list[str], node: str, client: Client
     ) -> tuple[Tie, ...]:
-        """Look on the named node first, and then on the client's machine."""
+        """Find the checks on the named node first, then on the client's machine."""
         catalog, clients = self._context.catalog, [client]
         if node not in ("", self._context.node_id):
             clients.insert(0, Client(node=node))
@@ -111,7 +111,7 @@ class SessionPaths:
         return boolean_reply(is_true=True)
 
     async def info(self, request: Request) -> Answer:
-        """Show one session; an unknown one is an empty list."""
+        """Return one session, or an empty list if it is unknown."""
         session_id, queries = _id_of(request), self._queries
         await queries.reach(request)
         store = self._context.keys.store

@@ -40,7 +40,7 @@ _VERBS = {
 _PLACES = ("Namespace", "Partition")
 _FIELDS = ("Verb", "Key", "Value", "Flags", "Index", "Session")
 _KNOWN, _ONLY_KV = key_set(_FIELDS + _PLACES), key_set(["KV"])
-# Consul's words for each failure.
+# Consul's error message for each failure.
 _FAILURES = {
     (Verb.SET_IF, Code.KEY_CHANGED): "failed to set key {key}, index is stale",
     (Verb.DELETE_IF, Code.KEY_CHANGED): "failed to delete key {key}, index is stale",
@@ -68,7 +68,7 @@ _FAILURES = {
 _FOREIGN = "Permission denied: the session belongs to a token with another name"
 
 
-# The places of operations, each with the text of its failure.
+# Pairs of an operation's position in the transaction and its error message.
 _Errors = list[tuple[int, str]]
 
 
@@ -78,7 +78,7 @@ class TransactionPath:
         self._queries = queries
 
     async def put(self, request: Request) -> Answer:
-        """Carry out a transaction. One that only reads needs no command."""
+        """Run a transaction. A read-only transaction needs no Raft command."""
         context = self._context
         too_large = f"Request body too large, max size: {MAX_TRANSACTION_BYTES} bytes"
         body = await options.secret_body(
@@ -118,7 +118,7 @@ def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:
 
 
 def errors_in(report: Report, operations: list[Operation]) -> _Errors:
-    """Word the failures. Consul stops at lock-delays, before it tries anything."""
+    """Return the error messages. Like Consul, report only lock-delays if any exist."""
     delayed = [each for each in report.failures if each.code is Code.LOCK_DELAYED]
     return [
         (failure.place, _text(operations[failure.place], failure))
@@ -150,9 +150,9 @@ def _quoted(key: str) -> str:
 
 
 def operations_in(body: bytes) -> tuple[list[Operation], _Errors]:
-    """Parse a body. Return either its operations, or Consul's words for wrong ones.
+    """Parse a body into its operations, or Consul's messages for the invalid ones.
 
-    Raises subclasses of BadRequest, which never repeat a value.
+    Raises subclasses of BadRequest, whose messages never contain a value.
     """
     # Go sends null for a list to which nothing was added.
     sent = parse_json(body) if body else {}
@@ -208,7 +208,7 @@ def _operation(verb: Verb, fields: Document) -> Operation:
 
 
 def _value(fields: Document) -> bytes:
-    """Go reads bytes from base64, which may have line breaks, or from a list."""
+    """Decode a value as Go does: from base64 with optional line breaks, or a list."""
     sent = fields.as_sent("Value", "")
     with suppress(ValueError, TypeError):
         if isinstance(sent, str):

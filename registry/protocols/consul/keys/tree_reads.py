@@ -1,7 +1,8 @@
 """``GET /v1/kv/PREFIX`` with ``recurse`` or ``keys``.
 
-Clients with the same prefix, form and rights share one rendering. A long answer is a
-stream. Only its beginning is shared; each client renders the rest as it reads.
+Clients with the same prefix, format and permissions share one rendering. A long
+response is streamed. Only its beginning is shared; each client renders the rest as it
+reads.
 """
 
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterator
@@ -22,20 +23,20 @@ MAX_SHARED_BYTES = 4 * MIB
 # Roughly the memory that a rendering needs in addition to its text.
 RENDERING_BYTES = 2 * KIB
 
-# Like ``pieces_of_tree``; it gets the place at which to begin.
+# Like ``pieces_of_tree``, but its only argument is the offset at which to begin.
 Pieces = Callable[[int], Iterator[tuple[bytes, int]]]
 
 
 class _Rendering:
-    """The shared beginning of an answer. Without pieces, the list is empty."""
+    """The shared beginning of a response. An empty list has no pieces and no body."""
 
     def __init__(self, pieces_from: Pieces, count: int, ending: bytes) -> None:
         self.pieces_from = pieces_from
         self.ending = ending
         self.pieces: list[bytes] = []
-        # The whole answer, if it is short and not empty.
+        # The whole response, if it is short and not empty.
         self.body = b""
-        # The place of the first pair that is not in the pieces.
+        # The offset of the first pair that is not in the pieces.
         self.rest_at = 0
         self._count = count
         self._size_bytes = 0
@@ -65,7 +66,7 @@ class TreeReads:
         self._trees = Trees(context.keys, self._lane)
 
     async def get(self, request: Request, prefix: str) -> Answer:
-        """Answer with the pairs of a tree, or the names in it."""
+        """Return the pairs of a tree, or its key names."""
         queries = self._queries
         await queries.reach(request)
         tree, position = await self._trees.read(prefix)
@@ -109,7 +110,8 @@ class TreeReads:
                 )
                 rendering = _Rendering(pieces, len(tree.pairs), form.ending)
                 tree.renderings[key] = rendering
-            # Counted at once, since the pause that follows a step may be cancelled.
+            # Count each piece's size immediately, because the task may be cancelled in
+            # the pause after a step.
             grow = partial(self._trees.grow, tree)
             async for _ in self._lane.paced(map(grow, rendering.steps())):
                 pass
@@ -133,7 +135,7 @@ class TreeReads:
         return self._keys.store.keys_changed_at
 
     def _again(self, prefix: str, key: Hashable) -> Reply | None:
-        """Return a short answer, if it is rendered and its tree has not changed."""
+        """Return the cached short response, unless its tree has changed."""
         if (tree := self._trees.current(prefix)) is None:
             return None
         if (rendering := tree.renderings.get(key)) is None or not rendering.body:
@@ -143,6 +145,6 @@ class TreeReads:
 
 def _form_of(request: Request) -> Form:
     query = request.query
-    # Consul also takes the spelling with which it first offered the option.
+    # Consul also accepts its original, misspelled name of the option.
     separator = query.get("separator", query.get("seperator", ""))
     return Form(separator if "keys" in query else None, "pretty" in query)

@@ -1,8 +1,8 @@
-"""`GET /v1/agent/…` about services and checks: all registrations of the cluster, by id.
+"""`GET /v1/agent/…` for services and checks: all the cluster's registrations, by id.
 
-In Consul an id is unique only on its machine. Where two registrations have the same
-id, a client sees its own registration: first by the services that its token may
-register, then by its machine. A machine with an agent of its own sees nothing else.
+In Consul, an id is unique only on its machine. If two registrations have the same id, a
+client sees its own: we prefer a service that its token may register, and then one on
+its machine. A machine that has its own agent sees only its own registrations.
 """
 
 import asyncio
@@ -48,19 +48,21 @@ from registry.protocols.scope import Scope
 from registry.protocols.writes import Rights
 from registry.state.catalog.records import instance_key
 
-# Answers about many registrations that are rendered at the same time.
+# How many long responses may be rendered concurrently.
 MAX_AT_ONCE = 2
-# For load balancers, which go by the status code.
+# Load balancers only look at the status code.
 _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
-# Ids may have slashes. The paths of writes must go on telling a GET to use PUT.
+# Ids may contain slashes. The pattern excludes the write paths, so that a GET on them
+# still gets the error that says to use PUT.
 _ID = "{id:(?!register/$|deregister/|maintenance/).+}"
 
 
 class AgentPaths:
-    """Nothing here is cached, and there is no index.
+    """The handlers of the agent's reads. They have no cache and no blocking index.
 
-    ``services`` and ``service`` show the stored tags, whatever an election does to the
-    tag ``leader``: clients compare these answers with their own, and write them back.
+    ``services`` and ``service`` show the stored tags, ignoring what an election does to
+    the tag ``leader``. Clients compare these responses with their own definitions, and
+    write them back.
     """
 
     def __init__(self, context: Context) -> None:
@@ -71,7 +73,6 @@ class AgentPaths:
         self._places = asyncio.Semaphore(MAX_AT_ONCE)
 
     def routes(self) -> list[Route]:
-        """Return the paths of these handlers."""
         health, costly = "/v1/agent/health/service", Priority.COSTLY
         return [
             Route("GET", "/v1/agent/services", self._services, KNOWN, costly),
@@ -99,7 +100,7 @@ class AgentPaths:
         )
 
     def _node_checks(self, request: web.Request, client: Client) -> list[Document]:
-        """Return the checks of the client's machine; of two with one id, the worse."""
+        """Return the checks of the client's machine, worst last so it wins an id."""
         readable, services = options.readable(request), Rights(request).services()
         found: list[Document] = []
         for record in self._catalog.machines.find(client.machine):
@@ -156,7 +157,7 @@ class AgentPaths:
         return pieces_response([b"{", *pieces, b"}"], {})
 
     async def _service(self, request: web.Request) -> web.Response:
-        """With ``hash`` it waits until the registration has another hash."""
+        """Return one registration. With ``hash``, block until its hash changes."""
         known, wait_s = request.query.get("hash"), options.blocking(request).wait_s
         registration = await self._in_path(request)
         if known == self._hashed(registration)["ContentHash"]:
@@ -239,7 +240,7 @@ class AgentPaths:
         return found.registration
 
     def _scope(self, request: web.Request, *rights: Right) -> Scope:
-        """Return the services for which the client has all these rights."""
+        """Return the services for which the client has all these permissions."""
         return Scope(
             self._catalog, lambda name: all(may(request, r, name) for r in rights)
         )
@@ -247,9 +248,9 @@ class AgentPaths:
     async def _registrations(
         self, request: web.Request, only: str = ""
     ) -> AsyncIterator[Registration]:
-        """Yield the registrations that the client may see, each while it exists.
+        """Yield the registrations that the client may see, skipping removed ones.
 
-        ``only``: those of this service.
+        If ``only`` is given, yield only the registrations of that service.
         """
         catalog, client = self._catalog, client_of(request, self._context.config)
         ids: Iterable[str]
@@ -260,7 +261,8 @@ class AgentPaths:
             ids = (
                 service_id
                 for name in ((only,) if only else catalog.names())
-                # A hidden service is a step, too: there may be very many.
+                # A hidden service yields a placeholder, so that the loop can still
+                # pause if there are very many.
                 for service_id in (
                     self._ids(name) if may(request, Right.DISCOVER, name) else ("",)
                 )
@@ -281,7 +283,7 @@ class AgentPaths:
 
     @asynccontextmanager
     async def _place(self) -> AsyncIterator[None]:
-        """Wait until a long answer may be rendered. Raises Overloaded."""
+        """Wait for a slot to render a long response. Raises Overloaded."""
         await self._context.reach()
         try:
             async with asyncio.timeout(ANSWER_WITHIN_S), self._places:
@@ -299,7 +301,7 @@ def _define(checks: list[Document], owner: Registration) -> None:
 
 def _text(request: web.Request, document: Document) -> bytes:
     option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
-    # A copy: orjson's own result occupies 4 KiB.
+    # Copy the bytes, because each result of orjson holds at least 4 KiB.
     return bytes(memoryview(orjson.dumps(document, option=option)))
 
 

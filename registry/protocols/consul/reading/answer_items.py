@@ -1,6 +1,4 @@
-"""The items of one query's answer, rendered and in order, kept up to date instance by
-instance. Pure.
-"""
+"""The rendered, sorted items of one query's response, updated per instance. No I/O."""
 
 from bisect import bisect_left, insort
 from collections.abc import Generator, Iterable, Iterator
@@ -18,10 +16,10 @@ from registry.protocols.consul.reading.queries import Place, Query
 from registry.state.catalog.commands import InstanceKey
 from registry.state.catalog.records import POSITION_BITS, is_forced_open
 
-# An estimate of the memory of an item, or a note about an instance, beside its text.
+# The estimated memory overhead of an item or a per-instance entry, excluding its text.
 OVERHEAD_BYTES = 400
 
-# An item's place, its rank, and a digest of the fields whose change wakes a watcher.
+# An item's sort key, its rank, and a digest of the fields whose change wakes a watcher.
 Identity = tuple[Place, int, bytes]
 
 
@@ -45,16 +43,16 @@ class AnswerItems:
         self._of_instance: dict[InstanceKey, tuple[Identity, ...]] = {}
         # The outputs of the named checks of each shown instance, as they were rendered.
         self.outputs: dict[InstanceKey, tuple[str, ...]] = {}
-        # If the query has a last resort: the wanted instances that are healthy and not
-        # cut off, and the wanted instances that a breaker has ejected.
+        # If the query has a last resort: the matching healthy instances that are not
+        # ejected, and those that a circuit breaker has ejected.
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
-        # If the listing follows instances: the registration of each that it shows.
+        # If the listing has ``follows_instances``: each shown instance's registration.
         self._followed: dict[InstanceKey, Registration] = {}
         self._item_bytes = 0
-        # During ``put_all``: the digest that each changed place has shown before.
+        # During ``put_all``: for each changed place, the digest of its previous item.
         self._before: dict[Place, bytes | None] | None = None
-        # Rises with each change of the body.
+        # Incremented on each change of the body.
         self.edits = 0
 
     @property
@@ -64,7 +62,7 @@ class AnswerItems:
         return 2 * self._item_bytes + (len(self._items) + notes) * OVERHEAD_BYTES
 
     def put(self, key: InstanceKey, entry: ServiceEntry | None) -> Iterator[None]:
-        """Set an instance, or remove it. Yields after each one that was rendered."""
+        """Set or remove an instance. Yields after each instance that it renders."""
         if self._query.has_last_resort:
             had_choice = bool(self._callable)
             self._classify(key, entry)
@@ -78,9 +76,9 @@ class AnswerItems:
     def put_all(
         self, changes: Iterable[tuple[InstanceKey, ServiceEntry | None]]
     ) -> Generator[None, None, bool]:
-        """Put the changes of one entry of the log. Return True if watchers must wake.
+        """Apply the changes of one log entry. Return True if watchers must wake.
 
-        An item that one instance loses and another gains is no change.
+        An item that only moves from one instance to another does not count as a change.
         """
         before: dict[Place, bytes | None] = {}
         self._before = before
@@ -99,7 +97,7 @@ class AnswerItems:
         return self._shown_at(place) is not None
 
     def texts(self) -> Iterator[tuple[Place, bytes]]:
-        """Yield the items in order. Nothing may be put until the end."""
+        """Yield the items in order. Do not call ``put`` while iterating."""
         last: Place | None = None
         for identity in self._order:
             if identity[0] != last:
@@ -125,7 +123,7 @@ class AnswerItems:
         if entry is not None:
             if key in self._ejected and not self._callable:
                 entry = msgspec.structs.replace(entry, is_listed=True)
-            # New ones first, so that an item that stays is never counted as gone.
+            # Add before removing, so that an unchanged item is never counted as gone.
             items = self._query.items(entry)
             if added := tuple([self._add(*item, entry) for item in items]):
                 self._of_instance[key] = added
@@ -170,7 +168,7 @@ class AnswerItems:
             self.edits += 1
 
     def _note(self, place: Place) -> None:
-        """Call this before the items at a place change."""
+        """Remember a place's digest. Call this before the items at the place change."""
         if self._before is not None and place not in self._before:
             self._before[place] = self._shown_at(place)
 
@@ -189,7 +187,7 @@ def _differ(one: Registration | None, other: Registration | None) -> bool:
 
 
 def _digest(document: Document) -> bytes:
-    """Return a digest without the outputs of passing checks, which it erases."""
+    """Erase the outputs of passing checks in ``document``, and return its digest."""
     for check in document.get("Checks", (document,)):
         if check.get("Status") == PASSING:
             check["Output"] = ""

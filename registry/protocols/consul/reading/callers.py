@@ -1,9 +1,10 @@
-"""Notes the callers among Consul's clients.
+"""Records which services Consul's clients look up, and so are likely to call.
 
 Traefik, Fabio and some templates list all services, and then read each of them. They
-are noted as fetching everything: otherwise they would miss each job that starts or
-ends. Each Spring application watches that list, too, so the rule holds only for clients
-with Go's user agent. A client that names itself is noted for the services it reads.
+are recorded as fetching everything. Otherwise they would appear to miss each job that
+starts or ends. Every Spring application watches that list too, so this rule applies
+only to clients with Go's user agent. A client that identifies itself with the caller
+header is recorded only for the services that it reads.
 """
 
 from collections.abc import Iterable
@@ -34,13 +35,13 @@ class Callers:
     def __init__(self, context: Context, covered: CoveredServices) -> None:
         self._context = context
         self._covered = covered
-        # Until when each client counts as one that follows all services.
+        # For each client, the time until which it counts as watching all services.
         self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS, unit_bytes=0)
 
     def note(self, request: Request, way: str, query: Query, *, is_miss: bool) -> None:
-        """Note a read. Those of nodes, and of a service's checks, lead to no call.
+        """Record a read, unless it cannot lead to a call to one of our services.
 
-        A read of another datacenter leads to no call of our own services.
+        Reads of nodes, of a service's checks and of other datacenters are ignored.
         """
         if query.is_remote or is_remote(query.service):
             return

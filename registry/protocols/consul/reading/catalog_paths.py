@@ -43,9 +43,10 @@ from registry.replication.readiness import SILENT_AFTER_S
 from registry.routing.callers.lookups import READ, WATCH
 from registry.state.catalog.indexes import host_value
 
-# A share of the wait, so that clients that came together do not return together.
+# The maximum random fraction added to a wait, so that clients that connected together
+# do not all return together.
 JITTER = 1 / 16
-# A read that may follow its client's write waits so long for the leader's confirmation.
+# How long a read that may follow its client's write waits for a read barrier.
 READ_BACK_WAIT_S = 1.0
 
 
@@ -73,10 +74,11 @@ _READ_BACK = (queries.CATALOG_SERVICE, queries.CHECKS, queries.NODE)
 
 
 def _may_read_back(request: Request, listing: AnswerShape) -> bool:
-    """True if Terraform's provider sends such a read right after its write.
+    """True if a read looks like the one that Terraform sends right after a write.
 
-    Behind a balancer, the read may reach a replica that lacks the write, and the apply
-    would fail. The provider neither names itself nor asks for a consistent read.
+    Behind a load balancer, the read may reach a replica that lacks the write, and
+    `terraform apply` would fail. The provider neither identifies itself nor asks for a
+    consistent read.
     """
     return (
         "dc" in request.query
@@ -99,18 +101,18 @@ class CatalogPaths:
         self._contact = lambda: contact_headers(context.view())
 
     def routes(self) -> list[Route]:
-        """Return the paths of these handlers."""
         routes = [Route("GET", "/v1/catalog/datacenters", self._datacenters, KNOWN)]
         for path, listing in _PATHS.items():
             is_named = "{service_name}" in path
-            # Lists of all services are cached, and gateways need them: none is refused.
+            # Lists of all services are cached and gateways need them, so they get a
+            # priority that is not refused under load.
             access = (NAMED, Priority.FIRST) if is_named else (KNOWN, Priority.WATCH)
             read = partial(self._read, listing)
             routes.append(Route("GET", path, read, *access, is_fast=True))
         return routes
 
     async def _datacenters(self, request: Request) -> Answer:
-        """Clients test their connection with it, so it does not wait to catch up."""
+        """List the datacenters without catching up: clients use this as a ping."""
         self._require_link(request)
         linked = self._catalog.failovers.datacenters()
         names = dict.fromkeys((self._datacenter, *linked))
@@ -149,7 +151,8 @@ class CatalogPaths:
         headers = self._headers(answer, "consistent" if is_consistent else "stale")
         is_gzip = accepts_gzip(request)
         reply = await answer.body.reply(headers, is_gzip=is_gzip)
-        # Nodes depend on the client's address, and on the members of the cluster.
+        # Responses about nodes depend on the client's address and on the cluster's
+        # members, so they cannot be shared.
         is_common = listing is not queries.NODES and not (query.node or is_miss)
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and not reads_back and blocking.index < answer.index:
@@ -162,7 +165,7 @@ class CatalogPaths:
         return reply
 
     def _remote_version(self, live: LiveQuery) -> object:
-        """An empty answer ends with its link, though no instance changes."""
+        """Return None once the link is removed, to expire even an empty response."""
         has_link = self._catalog.failovers.has_link(live.query.datacenter)
         return live.version() if has_link else None
 
@@ -176,13 +179,13 @@ class CatalogPaths:
         return answer.body.reply_now(self._headers(answer, "stale"), is_gzip=is_gzip)
 
     def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
-        """True if ``filter`` finds no stand-in. The handler must note such a read."""
+        """True if ``filter`` matches no stand-in. The handler records such reads."""
         if live.query.filter is None or sum(map(len, answer.body.pieces)) > len("[]\n"):
             return False
         return live.query.service in self._catalog.failovers.entries
 
     def _of_node(self, query: Query, request: Request) -> Query:
-        """Aim a query at the node in the path, which `agent/self` may have named."""
+        """Restrict a query to the path's node, which may come from `agent/self`."""
         node = request.match_info["node"].lower()
         if query.is_remote:
             may_be_id = bool(_NODE_ID.fullmatch(node))
@@ -201,14 +204,14 @@ class CatalogPaths:
             name, host = agents[0]
             replica = None if name == own else (name, host_value(host))
             return structs.replace(query, node=name.lower(), replica=replica)
-        # Only a search finds an ID. A node with such a name needs none.
+        # Finding a node by ID takes a scan, so skip it if a node has this name.
         is_id = _NODE_ID.fullmatch(node) and not nodes.is_known(self._catalog, node)
         return structs.replace(query, is_by_id=bool(is_id))
 
     def _with_own_node(
         self, request: Request, live: LiveQuery, answer: QueryResult
     ) -> QueryResult:
-        """Add a client's own agent here, so that all clients still share one query."""
+        """Add the client's own agent afterwards, so all clients can share one query."""
         client = client_of(request, self._context.config)
         own = client.machine if client.has_own_agent else ""
         is_missing = own and not live.is_dropped and not live.shows((own,))
@@ -230,7 +233,8 @@ class CatalogPaths:
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         there = conventions.other_datacenter(request, self._datacenter)[1].lower()
-        # Only these short lists differ by the right to register. Gateways share others.
+        # Only these short lists depend on the permission to register, so gateways can
+        # share all other lists.
         is_of_node = listing is queries.ALL_CHECKS and "node" in path
         has_definitions = is_of_node or listing is queries.CHECKS
         query = Query(
@@ -251,14 +255,14 @@ class CatalogPaths:
         return self._of_node(query, request) if "node" in path else query
 
     async def _reach(self, request: Request, max_stale_s: float) -> bool:
-        """Wait until this replica may answer (I10); True if the read is consistent."""
+        """Wait until this replica may respond (I10). True if the read is consistent."""
         is_too_old = max_stale_s < self._context.discovery.silent_ms() / 1000
         wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
         await self._context.reach(wanted)
         return wanted.consistent
 
     async def _try_barrier(self) -> None:
-        """Wait briefly for all acknowledged writes. Without a leader, reads go on."""
+        """Wait briefly for all acknowledged writes, but never fail the read."""
         context = self._context
         if context.discovery.is_fresh():
             barrier = context.barriers.barrier(context.deadline_s())

@@ -1,7 +1,7 @@
-"""The checks that Consul's clients see of an instance. Pure.
+"""The checks that Consul's clients see for an instance. No I/O.
 
 Invariant: an instance has a critical check if and only if we do not list it. Gateways
-such as Traefik go by nothing else.
+such as Traefik rely on checks alone.
 
     a named check         its result
     maintenance           `_service_maintenance:ID`
@@ -9,8 +9,8 @@ such as Traefik go by nothing else.
     no named checks       `service:ID`, which follows our status
     any other cause       `_registry_status:ID`, while it lasts
 
-For Fabio one passing check is enough, unless it sees a maintenance. So
-`_registry_status:ID` always comes with `_service_maintenance:ID`.
+Fabio uses an instance with any passing check, unless it sees a maintenance check. So
+`_registry_status:ID` is always accompanied by `_service_maintenance:ID`.
 """
 
 from collections.abc import Iterable
@@ -39,7 +39,7 @@ _OF_CHECKS = (CauseKind.CHECK_FAILED, CauseKind.WAITING)
 
 
 class ShownCheck(NamedTuple):
-    """A check without its node and service. Its headers and body may be secret."""
+    """A check without its node and service, or its possibly secret headers and body."""
 
     id: str
     name: str
@@ -113,7 +113,7 @@ def cause_of(entry: ServiceEntry) -> str:
 
 
 def worst(statuses: Iterable[str]) -> str:
-    """Return the status of several checks together."""
+    """Return the worst of several checks' statuses."""
     return max(statuses, key=(PASSING, WARNING, CRITICAL).index, default=PASSING)
 
 

@@ -1,4 +1,4 @@
-"""What Consul's clients ask about the cluster. Each replica appears as a server."""
+"""Consul's endpoints about the cluster. Each replica appears as a Consul server."""
 
 from collections.abc import Callable
 from functools import partial
@@ -17,14 +17,14 @@ from registry.replication.readiness import is_leader_silent
 from registry.support.names.addresses import host_port
 from registry.version import VERSION
 
-# The version of Consul whose API is followed. Some clients choose features by it.
+# The version of Consul whose API we implement. Some clients select features by it.
 CONSUL_VERSION = "1.21.0"
 # The states of a member in Consul's gossip.
 _ALIVE, _FAILED = 1, 4
 
 
 class ClusterPaths:
-    """They answer before the replica has caught up, as they show no service."""
+    """These handlers show no services, so they need not wait to catch up."""
 
     def __init__(self, context: Context) -> None:
         self._view = context.view
@@ -33,9 +33,8 @@ class ClusterPaths:
         self._address = partial(agents.address_of, context=context)
 
     def routes(self) -> list[Route]:
-        """Return the paths of these handlers."""
         paths = (
-            # Health checks of clients, such as Spring's, send no token with this one.
+            # Clients' health checks, such as Spring's, send no token to this path.
             ("/v1/status/leader", self._leader, OPEN),
             ("/v1/status/peers", self._peers, KNOWN),
         )
@@ -88,7 +87,7 @@ class ClusterPaths:
                 "Server": True,
                 "Version": CONSUL_VERSION,
             },
-            # Nomad warns if it cannot tell that there is no mesh.
+            # Nomad logs a warning unless these fields say that there is no mesh.
             "DebugConfig": {"ConnectEnabled": False, "GRPCPort": -1, "GRPCTLSPort": -1},
             "Member": member,
             "Coord": {},
@@ -113,7 +112,8 @@ class ClusterPaths:
                 "role": "consul",
                 "dc": self._datacenter,
                 "segment": "",
-                # The revision follows the colon. Without it Nomad finds no version.
+                # The colon precedes the revision. Nomad cannot parse the version
+                # without it.
                 "build": f"{CONSUL_VERSION}:",
             },
             "Status": _ALIVE if member.connected else _FAILED,

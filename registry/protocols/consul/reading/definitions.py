@@ -1,7 +1,8 @@
-"""A check's ``Definition``, for clients that may register it. Pure.
+"""Renders a check's ``Definition`` for clients that may register the check. No I/O.
 
-The headers, body and query of a probe may hold secrets, so `(hidden)` stands for them.
-A client that writes the definition back then keeps them: see ``hidden_values``.
+The headers, body and query of a probe may hold secrets, so they are replaced by
+`(hidden)`. If a client writes the definition back, the stored values are kept: see
+``hidden_values``.
 """
 
 from registry.model import PROBE_HEADER, NamedCheck, Registration
@@ -13,7 +14,7 @@ from registry.support.wording.redaction import HIDDEN, redact_query
 
 
 def definition_of(check: NamedCheck, owner: Registration) -> Document:
-    """Return the fields that are in force, under the keys that set them."""
+    """Return a check's effective settings, under Consul's names for them."""
     if stored := stored_definition(check):
         return stored
     found: Document = {

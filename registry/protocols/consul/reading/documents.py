@@ -1,4 +1,4 @@
-"""Consul's JSON objects for nodes, services and checks. Pure.
+"""Consul's JSON objects for nodes, services and checks. No I/O.
 
 ``CreateIndex`` and ``ModifyIndex`` are 0, as on Consul's agent paths, so two objects
 are equal if they differ in nothing else. ``stamped`` fills in the indexes.
@@ -26,7 +26,7 @@ from registry.support.names.labels import labels_of
 Document = dict[str, Any]
 
 _INDEXES = {"CreateIndex": 0, "ModifyIndex": 0}
-# No text of a client can contain this, as JSON escapes its quotes.
+# No string from a client can contain these bytes, because JSON escapes quotes.
 _STAMP = b'"CreateIndex":%d,"ModifyIndex":%d'
 _NO_STAMP = _STAMP % (0, 0)
 

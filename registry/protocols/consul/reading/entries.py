@@ -1,4 +1,4 @@
-"""An instance at one moment, with all that Consul's documents say of it."""
+"""A snapshot of an instance, with everything that Consul's documents show about it."""
 
 from collections.abc import Iterator
 
@@ -14,9 +14,9 @@ from registry.state.catalog.views import Catalog, is_listed
 
 
 class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
-    """An instance at one moment. It never changes, so it may be rendered later.
+    """An immutable snapshot of an instance, which can be rendered later.
 
-    The record of a machine is an entry, too, of no service.
+    A machine's record is also represented as an entry, without a service.
     """
 
     instance: Instance
@@ -34,7 +34,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def node(self) -> Registration:
-        """The record that describes the node; without one, the registration itself."""
+        """The record that describes the node, or else the registration itself."""
         registration = self.instance.registration
         if not self.machines:
             return registration
@@ -44,7 +44,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def outputs(self) -> tuple[str, ...]:
-        """The outputs of its named checks, and of those of its machine."""
+        """The outputs of the named checks of the instance and its machine."""
         entries = (self, *self.machines)
         return tuple([r.output for entry in entries for r in entry.instance.results])
 
@@ -59,7 +59,7 @@ def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
 
 
 def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
-    """Return a present registration as if it were the newest one of its instance."""
+    """Return the entry of a live registration, as if it were its instance's newest."""
     key, service_id = instance_key(registration), registration.service_id
     instance, slot = catalog.instance_at(key), catalog.instances.slot_of(registration)
     assert instance is not None
@@ -112,7 +112,7 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
     """Yield the instances and records that may be shown on a node.
 
-    The caller may pause. It may then miss those that have changed meanwhile.
+    The caller may await while iterating, but may then miss keys that change meanwhile.
     """
     named: set[InstanceKey] = set()
     for service_id in list(catalog.instances.annotated.of(annotations.NODE, node)):

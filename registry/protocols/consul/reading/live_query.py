@@ -1,24 +1,28 @@
-"""One query whose answer follows the catalog, with its index and its watchers.
+"""One query whose response follows the catalog, with its index and its watchers.
 
 The index is a Raft index, so it means the same on every replica.
 
-1. An answer with index i says: the answer was the same at every index from i until now.
-2. A query gets each change with the instance as it was then, and compares. So it knows
-   the last index at which its answer changed, even if a later change undid that.
-3. About the time before it was loaded, a query knows only the last change of any
-   service that it covers: its ``ceiling``. It begins with that index, which may be too
-   high. A client then gets one needless answer, but never misses a change.
-   The last removal of any service counts, too: it may have been another spelling of the
-   name. Nodes have no index, so a query that shows them has the catalog's ceiling.
-   Both hold only from schema 9 on, as replicas of 0.2.0 must have the same ceilings.
-4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
-   index. So a client that brings a higher index has it from another cluster.
+1. A response with index i guarantees that the response was the same at every index from
+   i until now.
+2. A query receives each change with a snapshot of the instance, and compares the
+   result. So it knows the last index at which its response changed, even if a later
+   change undid that.
+3. For the time before it was loaded, a query knows only the last change of any service
+   that it covers: its ``ceiling``. It starts with that index, which may be too high. A
+   client then gets one needless response, but never misses a change. The last removal
+   of any service also counts, because that service may have been another spelling of
+   the name. Nodes have no index, so a query that shows nodes uses the catalog's index
+   as its ceiling. These two rules apply only from schema 9 on, because replicas of
+   0.2.0 must compute the same ceilings.
+4. The ceiling at a Raft index is the same on every replica, and no response has a
+   higher index. So a client that sends a higher index got it from another cluster.
 
-A client with index j may wait if ``index <= j <= ceiling``: by 1, its answer and ours
-are both the one at j.
+A client with index j may wait if ``index <= j <= ceiling``: by rule 1, its response and
+ours both equal the response at j.
 
-Rejected: to compare answers when a client asks. After A, B, A this replica would see no
-change, and hold a client that got B from another one.
+A rejected alternative is to compare responses when a client asks. After the changes A,
+B, A, this replica would see no change, and would block a client that got B from another
+replica.
 """
 
 import asyncio
@@ -42,23 +46,23 @@ from registry.state.catalog.records import instance_key
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import datacenter_of
 
-# Consul's clients take 0 for an error. The log's first entry is never a command.
+# Consul's clients treat index 0 as an error. The log's first entry is never a command.
 FIRST_INDEX = 1
-# Changes that wait to be applied. With more, the query is loaded again.
+# If more changes than this are waiting to be applied, the query is reloaded instead.
 MAX_PENDING = 50_000
 # Items in one piece of a body.
 PIECE = 250
 # A new output of a passing check wakes no watcher, so a query looks for new outputs
-# only when it is read. With more instances than these, it looks only once in a while.
+# only when it is read. Above FEW_INSTANCES, it looks at most once per OUTPUTS_EACH_S.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
-# Requests to wake in one turn of the loop. They do their work in the next turn, where
-# the pacer cannot time it.
+# How many requests to wake per iteration of the event loop. They run in the next
+# iteration, where the pacer cannot measure their time.
 MAX_WOKEN = 200
 _NO_BODY = SharedBody(())
 
 Change = tuple[InstanceKey, ServiceEntry | None]
-# Work in small steps. True: end this turn of the loop.
+# Work in small steps. Yielding True ends this iteration of the event loop.
 Steps = Iterator[bool | None]
 
 
@@ -83,10 +87,10 @@ class LiveQuery:
         last_change: Callable[[], int],
         follow: Callable[[InstanceKey], object],
     ) -> None:
-        """``names``: the services that it covers; None: all.
+        """``names`` lists the services that the query covers, or is None for all.
 
-        ``last_change`` returns the index of the last change of any service.
-        A query of one node calls ``follow`` for each instance that it loads.
+        ``last_change`` returns the index of the last change of any service. A query for
+        one node calls ``follow`` for each instance that it loads.
         """
         self._follow = follow
         self._last_change = last_change
@@ -100,23 +104,23 @@ class LiveQuery:
         self._pending_count = 0
         self._round: Steps | None = None
         self._body = _NO_BODY
-        # ``edits`` of the items when the body was made.
+        # The value of ``_items.edits`` when the body was built.
         self._body_of = -1
-        # When it last looked for outputs, whether one may have changed since then, and
-        # whether the next reader must get them.
+        # When the query last looked for new check outputs, whether an output may have
+        # changed since then, and whether the next reader must get the new outputs.
         self._outputs_at_s = 0.0
         self.has_new_outputs = False
         self._are_outputs_due = False
-        # The last index that the watchers were told about.
+        # The index at which the watchers were last woken.
         self._woken_at = 0
-        # Replaced with each change that it hears of.
+        # A sentinel that is replaced on each change, and serves as the version.
         self._revision: object = object()
-        # True if its ``version`` was asked for since the owner has cleared this.
+        # Set by ``version`` and cleared by the owner, to detect unused queries.
         self.was_read = False
         self.is_loaded = False
         # True once the cache has dropped this query, which then gets no more changes.
         self.is_dropped = False
-        # Each reader gets an answer that includes all changes before it was added.
+        # Each reader gets a response that includes all changes made before it arrived.
         self.readers: dict[asyncio.Future[QueryResult], None] = {}
         # Each watcher is woken when the query's index is beyond the watcher's.
         self.watchers: dict[asyncio.Future[None], int] = {}
@@ -133,39 +137,39 @@ class LiveQuery:
         return bool(self._round is not None or is_behind or self.readers)
 
     def version(self) -> object:
-        """Return a value that changes with the answer; None once it is dropped."""
+        """Return a value that changes with the response, or None once dropped."""
         self.was_read = True
         if self.has_new_outputs:
             self._look_at_outputs()
         return self._revision
 
     def drop(self) -> None:
-        """Free the answer. From now on, ``version`` returns None."""
+        """Free the response. From now on, ``version`` returns None."""
         self.is_dropped, self.has_new_outputs, self._revision = True, False, None
         self._items, self._body, self._body_of = AnswerItems(self.query), _NO_BODY, -1
         self._pending.clear()
         self._round = None
 
     def has_passed(self, index: int) -> bool:
-        """Return True if the answer is known to have changed after this index."""
+        """Return True if the response is known to have changed after this index."""
         return self._index > index
 
     def shows(self, place: Place) -> bool:
-        """Return True if the answer has an item at this place."""
+        """Return True if the response has an item at this place."""
         return self._items.shows(place)
 
     def note(self, index: int, changes: Sequence[Change]) -> None:
-        """Take the changes of one entry of the log, to apply them later."""
+        """Queue the changes of one log entry, to be applied later."""
         self._ceiling, self._revision = max(self._ceiling, index), object()
         self._pending.append((index, changes))
-        # The changes have the outputs of this moment, and may be shown much later.
+        # The changes hold the current outputs, which may be outdated when shown.
         self.has_new_outputs = True
         self._pending_count += len(changes)
         if self._pending_count > MAX_PENDING:
             self.reload(self.names)
 
     def reload(self, names: Sequence[str] | None) -> None:
-        """Begin again, as changes were lost or other services are meant now."""
+        """Start over, because changes were lost or the covered services changed."""
         self.names, self._revision = names, object()
         self._pending.clear()
         self._pending_count = 0
@@ -173,7 +177,7 @@ class LiveQuery:
         self.is_loaded = False
 
     def step(self) -> bool:
-        """Work for some microseconds. Return True if this turn of the loop must end."""
+        """Work for a few microseconds. Return True to yield to the event loop."""
         if self._round is None:
             self._round = self._catch_up()
         try:
@@ -204,7 +208,7 @@ class LiveQuery:
         yield from self._wake()
 
     def _load(self) -> Steps:
-        """Read the catalog, which may change meanwhile: the pending changes mend it."""
+        """Read the catalog. If it changes meanwhile, the pending changes fix that."""
         catalog = self._catalog
         self._items, self._body_of = AnswerItems(self.query), -1
         self._outputs_at_s = self._clock.now_s()

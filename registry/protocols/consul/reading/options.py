@@ -18,15 +18,15 @@ DEFAULT_WAIT_S = 300.0
 MAX_WAIT_S = 600.0
 
 _INDEX = re.compile(r"[0-9]{1,20}")
-# As Go's strconv.ParseBool, in any case.
+# Like Go's strconv.ParseBool, but in any letter case.
 _FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 
 
 @dataclass(frozen=True, slots=True)
 class Blocking:
-    """How long a read waits for an answer other than the one at ``index``."""
+    """The options of a blocking query: wait for a change after ``index``."""
 
-    # 0: it does not wait.
+    # With index 0, the read does not block.
     index: int
     wait_s: float
 
@@ -67,7 +67,7 @@ def is_consistent(request: Request) -> bool:
 
 
 def flag(request: Request, option: str) -> bool:
-    """Read an option that is true without a value. Raises InvalidField."""
+    """Read a boolean option. Without a value, it is true. Raises InvalidField."""
     text = request.query.get(option, "false") or "true"
     if text.lower() not in _FLAGS:
         raise InvalidField(f"Invalid value for ?{option}: true or false", field=option)
@@ -75,7 +75,7 @@ def flag(request: Request, option: str) -> bool:
 
 
 def tags(request: Request) -> frozenset[str]:
-    """Read the tags, in lower case. An empty one is a setting that was left empty."""
+    """Read the tags in lower case. Skip empty tags, which come from blank settings."""
     return frozenset(tag.lower() for tag in request.query.getall("tag", ()) if tag)
 
 
@@ -94,7 +94,7 @@ def filter_of(request: Request, fields: Fields) -> Filter | None:
 
 
 def readable(request: Request) -> tuple[str, ...] | None:
-    """Return the names and prefixes that the client may discover; None: all."""
+    """Return the names and prefixes that the client may discover, or None for all."""
     grant = judged_grant(request)
     if grant is None or grant.allows(Right.DISCOVER, EVERY):
         return None
@@ -104,8 +104,8 @@ def readable(request: Request) -> tuple[str, ...] | None:
 def registrable(request: Request) -> tuple[str, ...]:
     """Return the names and prefixes that the client may register.
 
-    If the path names a service, only those count that cover one of its spellings. So
-    all other clients still share one answer.
+    If the path names a service, return only the patterns that match it in any letter
+    case. That way, all other clients still share one cached response.
     """
     patterns = Rights(request).services()
     if name := request.match_info.get("service_name", "").lower():

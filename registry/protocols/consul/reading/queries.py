@@ -1,7 +1,8 @@
-"""What each of the catalog's paths shows of one instance, and how its body is laid out.
+"""What each catalog endpoint shows of one instance, and how its body is laid out.
 
-An answer is a sorted set of items, and each instance adds some. So a change of an
-instance can be applied to an answer without a look at the others. Pure.
+A response is a sorted set of items, to which each instance contributes some. So a
+change of one instance can be applied to a response without looking at the other
+instances. This module does no I/O.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -26,57 +27,57 @@ from registry.state.catalog.instances.name_claims import barred_by
 from registry.support.names.prefix_patterns import matches
 from registry.support.names.remote_names import remote_name
 
-# An item's place in the answer. Of several items with one place, one is shown.
+# An item's sort key in the response. If several items share a place, only one is shown.
 Place = tuple[str, ...]
-# Without a document, the place says all.
+# An item without a document is rendered from its place alone.
 Item = tuple[Place, Document | None]
 Texts = Iterable[tuple[Place, bytes]]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class AnswerShape:
-    """One kind of answer."""
+    """One kind of response."""
 
     items: Callable[[Query, ServiceEntry], list[Item]]
     # Yields the parts of the body.
     layout: Callable[[Texts], Iterator[bytes]]
     # What ``filter`` can select.
     fields: selectors.Fields
-    # True if records of machines add items, also those without an instance.
+    # True if machine records add items too, even for machines without instances.
     has_machines: bool = False
-    # Where items have the same place, the entry with the lowest rank shows its own.
+    # If items have the same place, that of the entry with the lowest rank is shown.
     rank: Callable[[ServiceEntry], int] = lambda _: 0
-    # True if the index rises whenever an instance comes, changes or goes, even though
-    # the body stays the same. Clients take that as the signal to read the services.
+    # True if the index rises whenever an instance is added, changed or removed, even if
+    # the body stays the same. Clients use that as the signal to reread the services.
     follows_instances: bool = False
 
 
 class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
-    """All that decides the body of an answer. Equal queries share one body.
+    """Everything that determines the body of a response. Equal queries share one body.
 
     Each read uses it several times as a key of the cache, hence the cached hash.
     """
 
     listing: AnswerShape
     datacenter: str
-    # Empty: all services.
+    # Empty for all services.
     service: str = ""
     # These two are in lower case, as Consul ignores the case.
     node: str = ""
     tags: frozenset[str] = frozenset()
     node_meta: frozenset[tuple[str, str]] = frozenset()
-    # The wanted status of checks; empty: any.
+    # Show only checks with this status. Empty for any status.
     status: str = ""
     only_passing: bool = False
     filter: Filter | None = None
     is_pretty: bool = False
-    # The names and prefixes of the services that the client may see; None: all.
+    # The names and prefixes of the services that the client may see, or None for all.
     readable: tuple[str, ...] | None = None
-    # The same for those that it may register, in answers that show a ``Definition``.
+    # Likewise for the services that it may register, if a ``Definition`` is shown.
     registrable: tuple[str, ...] = ()
-    # The names and addresses of nodes that are there even without a record or service.
+    # The names and addresses of nodes that are listed even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
-    # The name and host of the replica that ``node`` names. That host counts, too.
+    # If ``node`` is a replica: its name and host. Instances on that host also match.
     replica: tuple[str, str] | None = None
     # True if ``node`` may be the ID of a node.
     is_by_id: bool = False
@@ -85,14 +86,14 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @property
     def stored_name(self) -> str:
-        """The catalog's name for ``service``; without one, `@west` or empty."""
+        """The catalog's name for ``service``. For all services, `@west` or empty."""
         if self.is_remote:
             return remote_name(self.service, self.datacenter)
         return self.service
 
     @property
     def only_node(self) -> str:
-        """The node that all of its instances are on; empty if that is not known."""
+        """The one node to which the query is limited, or empty if that is not known."""
         return "" if self.replica or self.is_by_id or self.is_remote else self.node
 
     def may_see(self, name: str) -> bool:
@@ -116,10 +117,11 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         return checks
 
     def selects(self, entry: ServiceEntry) -> bool:
-        """True if the rights and all options but ``filter`` allow an entry.
+        """True if the permissions and all options except ``filter`` allow an entry.
 
-        A record by itself is shown only to clients that may discover all services that
-        it applies to. Others see it with each of its instances that they may discover.
+        A machine's record is shown on its own only to clients that may discover all
+        services that it applies to. Other clients see it only with the instances that
+        they may discover.
         """
         registration = entry.instance.registration
         if self.node and not self._is_on_node(entry):
@@ -153,7 +155,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @cached_property
     def has_last_resort(self) -> bool:
-        """True if only a part of a service is wanted: see ``ServiceView.listed_of``."""
+        """True if only part of a service is wanted: see ``ServiceView.listed_of``."""
         is_part = self.tags or self.node_meta or self._filters_instances
         return self.listing is HEALTH_SERVICE and bool(is_part)
 
@@ -169,7 +171,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         return self.filter is not None and "Checks" not in self.filter.fields
 
     def items(self, entry: ServiceEntry) -> list[Item]:
-        """Return what an instance adds to the answer."""
+        """Return the items that an instance adds to the response."""
         items = self.listing.items(self, entry) if self.selects(entry) else []
         if self.replica is not None:
             name = self.replica[0]
@@ -208,10 +210,11 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
-    """Terraform compares this list with the checks that it has sent to the catalog.
+    """Return a service's checks, without the implicit one for Terraform's services.
 
-    So for the services that it marks as its own, the list leaves out `service:ID` while
-    that passes. Fabio needs that check, but reads `health/state`.
+    Terraform compares this list with the checks that it has sent to the catalog. So for
+    the services that it marks as its own, the list leaves out `service:ID` while that
+    check passes. Fabio needs that check, but reads `health/state`.
     """
     own = entry.instance.registration
     is_terraforms = own.metadata.get("external-source") == "terraform"
@@ -225,7 +228,7 @@ def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _all_checks(query: Query, entry: ServiceEntry) -> list[Item]:
-    """All instances of a node add its checks at the same places."""
+    """Return the node's checks too. Their places are equal for all its instances."""
     name = annotations.node_name(entry.node)
     items: list[Item] = [
         ((name, "", check["CheckID"], machine.instance.registration.service_id), check)
@@ -251,7 +254,7 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _node_rank(entry: ServiceEntry) -> int:
-    """A narrow token must not change what others see of a registered node."""
+    """Rank a node's sources, so a narrow token cannot override a registered node."""
     source = entry.node
     if not source.is_machine:
         return 2

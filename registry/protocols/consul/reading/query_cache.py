@@ -1,7 +1,7 @@
-"""Tells the live queries of changes, gives them time, and bounds their number and size.
+"""Passes changes to the live queries, schedules them, and limits their number and size.
 
-A change costs nothing while no query covers its service. Otherwise it is noted at once
-and rendered later, by a paced task.
+A change costs nothing while no query covers its service. Otherwise it is queued
+immediately, and a paced task renders it later.
 """
 
 import asyncio
@@ -26,31 +26,36 @@ from registry.state.catalog.records import instance_key, is_machine
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import datacenter_of, is_remote, link_name
 
-# The services that one name may stand for.
+# The maximum number of services that one name matches when letter case is ignored.
 MAX_SPELLINGS = 100
 # If a log entry changes more instances, their queries are loaded again, in paced steps.
 MAX_NOTED = 2_000
 
 ANSWER_WITHIN_S = 30.0
-# Longer than the longest wait: a client may be at another replica for so long.
+# Longer than the longest blocking query, which a client may spend at another replica.
 UNUSED_S = 660.0
 SWEEP_EACH_S = 30.0
 # A query up to this size is answered even if the memory for queries is used up.
 SMALL_BYTES = 16 * 1024
-# A query takes about so much memory beside its answer.
+# The approximate memory of a query, excluding its response.
 QUERY_BYTES = 4_500
 
-# What queries are about: a service, a link or a node, in lower case.
+# The subject of a query: a service, a link or a node, in lower case.
 _Scope = tuple[str, str]
 _ALL: _Scope = ("", "")
 
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Unused queries make room. Then the heaviest user's new queries fail first."""
+    """The cache's limits.
+
+    At a limit, unused queries are evicted. If that is not enough, the new queries of
+    the user who holds the most are refused first.
+    """
 
     queries: int = 20_000
-    # The queries for one name, one node or all services. They get the same changes.
+    # The limit for one service name, one node or all services. Queries of the same
+    # scope all receive the same changes.
     of_scope: int = 1_000
     size_bytes: int = 256 * 1024**2
 
@@ -58,7 +63,7 @@ class Bounds:
 class CoveredServices:
     """Finds the services that a query covers: Consul ignores the case of a name.
 
-    The names are followed only after a query has asked for one.
+    The index of spellings is built only when the first query asks for a name.
     """
 
     def __init__(self, catalog: Catalog) -> None:
@@ -66,7 +71,7 @@ class CoveredServices:
         self._spellings: Spellings | None = None
 
     def of(self, query: Query) -> tuple[str, ...] | None:
-        """Return the services that a query covers; None: all.
+        """Return the services that a query covers, or None for all.
 
         These are the visible services with its name, in any letter case. Before schema
         9 the exact name hides the others, as it does at replicas of 0.2.0.
@@ -85,23 +90,23 @@ class CoveredServices:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
         others = [one for one in self._spellings.of(name.lower()) if one != name]
-        # Barred services are followed, too, as a bar changes the answer.
+        # Blocked services are covered too, because a block changes the response.
         others.sort(key=self._catalog.senior_of)
         return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
     def changed(self, names: Iterable[str]) -> None:
-        """These services may have come or gone."""
+        """Update the index for services that may have been added or removed."""
         if self._spellings is not None:
             for name in names:
                 self._spellings.follow(name)
 
     def forget(self) -> None:
-        """Any service may have come or gone."""
+        """Discard the index, because any service may have been added or removed."""
         self._spellings = None
 
 
 class QueryCache(Listener):
-    """Keeps the answers of the live queries up to date with the catalog.
+    """Keeps the responses of the live queries up to date with the catalog.
 
     Invariant: each query of ``_queries`` is in ``_scopes``, under its scope. Each
     instance or record that a query of a node has loaded is in ``_node_of``.
@@ -118,7 +123,7 @@ class QueryCache(Listener):
         self._scopes: dict[_Scope, dict[Query, LiveQuery]] = {}
         # The nodes that have a scope.
         self._nodes: set[str] = set()
-        # The catalog does not tell on which node an instance was before its change.
+        # Each instance's node. The catalog cannot tell the old node after a change.
         self._node_of: dict[InstanceKey, str] = {}
         # The index of the last change of any service; None until a query needs it.
         self._changed_at: int | None = None
@@ -126,7 +131,7 @@ class QueryCache(Listener):
         self._queries = Cache(
             self._bounds.size_bytes, on_drop=self._dropped, extra_bytes=QUERY_BYTES
         )
-        # A query counts for the user that asked first.
+        # A query is charged to the user that asked for it first.
         self._held: Holdings[Query] = Holdings()
         self._held_bytes: Holdings[Query] = Holdings()
         # The queries with work to do. They take turns.
@@ -142,7 +147,10 @@ class QueryCache(Listener):
         return self._queries.using(live.query, self._clock.now_s)
 
     async def answer(self, live: LiveQuery) -> QueryResult:
-        """Return an answer with all that is applied by now. Raises Overloaded."""
+        """Return a result that includes all changes applied so far.
+
+        Raises Overloaded.
+        """
         if live.is_dropped:
             raise _too_large()
         reader = self._read(live)
@@ -158,7 +166,7 @@ class QueryCache(Listener):
             live.readers.pop(reader, None)
 
     def answer_now(self, live: LiveQuery) -> QueryResult | None:
-        """Like ``answer``; None if that would have to wait, or the query is dropped."""
+        """Like ``answer``, but return None if it must wait or the query is dropped."""
         if live.is_dropped:
             return None
         with self.using(live.query):
@@ -205,7 +213,8 @@ class QueryCache(Listener):
         by_scope: dict[_Scope, list[Change]] = {}
         for key in keys:
             heard = self._scopes_of(key)
-            # The service's index stays if only the drain of an absent instance changed.
+            # The service's index does not move if only the drain of an absent instance
+            # changed.
             if heard and (is_machine(key) or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
@@ -215,8 +224,8 @@ class QueryCache(Listener):
                 self._notify(live, index, changes)
 
     def _reload_for(self, keys: list[InstanceKey]) -> None:
-        """Load the queries again that these changes may concern."""
-        if self._nodes:  # Only this finds the node of each instance.
+        """Reload the queries that these changes may affect."""
+        if self._nodes:  # Queries for nodes need the node of every single instance.
             scopes = {scope for key in keys for scope in self._scopes_of(key)}
         else:
             one_of_each = {key[0]: key for key in keys}.values()
@@ -269,7 +278,7 @@ class QueryCache(Listener):
         return self._changed_at
 
     def restored(self) -> None:
-        """Load all queries again that are in use, and drop the others."""
+        """Reload the queries that are in use, and drop the others."""
         self.covered.forget()
         self._changed_at, self._merges = None, self._catalog.rules.consul_merged_reads
         for query in list(self._queries.unused()):
@@ -280,14 +289,14 @@ class QueryCache(Listener):
             self._schedule(live)
 
     def counters(self) -> dict[str, float]:
-        """Return the numbers that a scrape shows."""
+        """Return the cache's metrics."""
         return {
             "registry_consul_queries": len(self),
             "registry_consul_query_bytes": self._queries.size,
         }
 
     async def run(self) -> None:
-        """Drop the queries that are no longer asked."""
+        """Periodically drop the queries that are no longer used."""
         while True:
             await asyncio.sleep(SWEEP_EACH_S)
             await self.sweep()
@@ -388,14 +397,14 @@ class QueryCache(Listener):
                 await self._lane.pause()
 
     def _work_on(self, live: LiveQuery, has_time: Callable[[], bool]) -> bool:
-        """Take at least one step. Return True if woken requests need the next turn."""
+        """Run at least one step. True if woken requests need the event loop next."""
         before, has_woken_many = live.size_bytes, False
         is_new = not (live.is_loaded or live.watchers)
         try:
             while live.has_work:
                 if (has_woken_many := live.step()) or not has_time():
                     break
-        except Exception as defect:  # Its readers report it; other queries go on.
+        except Exception as defect:  # Fail only this query's readers.
             self._fail(live, defect)
             return False
         self._queries.resize(live.query, live.size_bytes)

@@ -8,6 +8,6 @@ service_writes, check_writes and node_writes have one job each, and entry_writes
 combines them. Their functions take the request's Writer, which calls the Registrar.
 
 Before a body is translated, spelling checks it for mistyped keys. Afterwards, each
-field that was not read gets a warning. The module nodes is to a node's record what
-changes is to a registration.
+field that was not read gets a warning. The module changes builds the new version of a
+registration, and the module nodes does the same for a node's record.
 """

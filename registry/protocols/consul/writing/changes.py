@@ -1,4 +1,4 @@
-"""What a registration becomes when a client registers again or changes a check. Pure.
+"""Computes the new registration when a client re-registers or changes a check.
 
 Each request names the generation that it was made from, so the log refuses the request
 if another write came in between (compare-and-set).
@@ -34,7 +34,8 @@ from registry.wire.fields import invalid
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MAX_FORMER_ORIGINS = 8
-# `registry import` acts under such an address (RFC 6666) for a node that has none.
+# For a node without an IP address, `registry import` uses a client address with this
+# prefix (RFC 6666).
 _MADE_UP = "100::"
 
 _OF_NODE = (
@@ -52,7 +53,7 @@ class Former(msgspec.Struct, frozen=True):
 
     registration: Registration
     slot: Slot
-    # Its service holds elections, so reads do not show whether it has the tag `leader`.
+    # True if the service holds elections. Reads then hide a stored tag `leader`.
     has_election: bool = False
 
 
@@ -137,7 +138,7 @@ def merged(
 def with_statuses(
     former: Iterable[NamedCheck], new: Iterable[NamedCheck]
 ) -> tuple[NamedCheck, ...]:
-    """As ``merged``, for the checks of ``catalog/register``, which have only a status.
+    """Like ``merged``, for the status-only checks of ``catalog/register``.
 
     Such a check never replaces a check with a TTL or a probe. A new status alone
     changes nothing here: the writer reports it afterwards. A check without a
@@ -167,7 +168,8 @@ def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> Registration
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
         request = replace(request, annotations=tuple(pairs))
         return replace(request, is_separate=False, shares_address=False, machine=())
-    if not request.annotations:  # It is of our own API, and was only changed.
+    # It was registered through the native API, and Consul's API only changes it.
+    if not request.annotations:
         return request
     machine = annotations.machine_of(request) or request.machine
     return replace(request, is_separate=True, machine=machine)
@@ -182,7 +184,7 @@ def _other_origins(holder: Registration, client: Client) -> str:
 def _kept_checks(
     before: Registration, request: RegistrationRequest
 ) -> list[NamedCheck]:
-    """Return the checks that outlast registering again. A move drops the probes.
+    """Return the checks that survive re-registration. A new address drops probes.
 
     If a service replaces a copy that `registry import` made, all the copy's checks are
     dropped, because no client would report them.
@@ -227,7 +229,7 @@ def _written_back(
 
 
 def _tags_written_back(sent: tuple[str, ...], before: Registration) -> tuple[str, ...]:
-    """Neither store the tag of an election, nor lose the own tag that it hides."""
+    """Return the tags to store, keeping the stored `leader` tag, not the election's."""
     others = without_leader_tag(sent)
     if others == without_leader_tag(before.tags):
         return before.tags
@@ -240,7 +242,7 @@ def _is_at(before: Registration, request: RegistrationRequest) -> bool:
 
 
 def _goes_by_results(request: RegistrationRequest) -> bool:
-    """True if each probed check can keep a result of its own, as at Consul."""
+    """True if each probed check can keep its own result, as in Consul."""
     return request.is_separate and not request.has_single_check and request.is_probed
 
 
@@ -252,7 +254,7 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
     was_shared = former is not None and not former.registration.is_separate
     if _goes_by_results(request) and not was_shared:
         return Status.STARTING
-    # A check's ``Status`` counts only at first. It must not undo a probe's result.
+    # A check's ``Status`` is only its initial state. It must not undo a probe's result.
     if (
         former is not None
         and former.slot.status is not Status.HEALTHY
@@ -278,7 +280,7 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
-        return Status.STARTING  # As it was registered; the instance stays healthy.
+        return Status.STARTING  # Keep the registered value. The instance stays healthy.
     return slot.status
 
 
@@ -288,7 +290,7 @@ def bounded(request: RegistrationRequest) -> RegistrationRequest:
     if len(request.checks) > limits.MAX_CHECKS:
         raise invalid("Checks", f"of one {owner} may be at most {limits.MAX_CHECKS}")
     if len(msgspec.msgpack.encode(request.checks)) > limits.MAX_CHECKS_BYTES:
-        # A definition is only shown, so it must not keep a service from registering.
+        # Definitions are only for display, so drop them rather than refuse the service.
         if (bare := tuple(map(without_definition, request.checks))) != request.checks:
             return bounded(replace(request, checks=bare))
         rule = f"of one {owner} may have at most {limits.MAX_CHECKS_BYTES} bytes"

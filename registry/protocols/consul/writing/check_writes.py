@@ -18,12 +18,12 @@ from registry.protocols.writes import repeated
 from registry.state.catalog.instances.named_checks import awaits_report, place_of
 from registry.wire.fields import invalid
 
-# Returns the checks that a registration is to have.
+# Returns the new checks for a registration.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
 
 
 async def change_checks(writer: Writer, consul_id: str, change: ChangeChecks) -> None:
-    """Give a registration other checks."""
+    """Replace a registration's checks."""
 
     async def attempt() -> None:
         before = await look_ups.service(writer, consul_id)
@@ -48,7 +48,7 @@ async def _write_checks(
 async def add_to_node(
     writer: Writer, host: str, check_at: Callable[[str], NamedCheck]
 ) -> None:
-    """Give the machine a check, which ``check_at`` aims at the machine's address.
+    """Add a check to the machine. ``check_at`` builds it for the machine's address.
 
     ``host`` is that address, if the machine has no record yet.
     """
@@ -72,7 +72,7 @@ async def add_to_node(
 
 
 async def remove(writer: Writer, check_id: str) -> None:
-    """Take a check from its registration, or from the client's machine."""
+    """Remove a check from its registration, or from the client's machine."""
 
     async def attempt() -> None:
         owner = await look_ups.check_owner(writer, check_id)
@@ -97,7 +97,11 @@ async def _remove_from(writer: Writer, before: Registration, check_id: str) -> N
 
 
 async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
-    """As at Consul, an id names one check on a node: registering it moves it."""
+    """Remove these checks from the node's record.
+
+    As in Consul, a check id is unique on a node, so registering a check for a service
+    moves it there.
+    """
 
     async def attempt() -> None:
         for check in checks:
@@ -109,7 +113,7 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
 
 
 async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> None:
-    """The other direction of ``take_from_node``."""
+    """Remove these checks from the node's services, after the node has got them."""
 
     async def attempt() -> None:
         for check in checks:
@@ -125,7 +129,7 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
 async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
     """Store the result of a TTL check."""
     check_id = finding.check_id
-    # After a 404 to its heartbeat, a replaced client would take the id back.
+    # Accept a replaced client's heartbeat: after a 404, it would take the id back.
     is_pass = finding.state is CheckState.PASSING
     owner = await look_ups.check_owner(
         writer, check_id, allows_replaced=is_pass, revives=True
@@ -138,7 +142,7 @@ async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
 async def set_status(
     writer: Writer, owner: Registration, finding: CheckFinding
 ) -> None:
-    """Store the status from a catalog entry, unless it is known or a probe decides."""
+    """Store a catalog entry's status, unless it is unchanged or the check is probed."""
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")
@@ -147,10 +151,10 @@ async def set_status(
 
 
 def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
-    """True if an entry says what reads show, as when a tool writes a check back.
+    """True if an entry repeats what reads show, as when a tool writes a check back.
 
-    That also holds for a check that waits for its first report. But a check that an
-    entry has made waits for nothing: the entry is its report.
+    This includes a check that is waiting for its first report. The exception is a check
+    that a catalog entry created, because the entry itself is that check's report.
     """
     results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)

@@ -1,4 +1,4 @@
-"""Translates Consul's definitions of checks into named checks. Pure."""
+"""Translates Consul's definitions of checks into named checks. No I/O."""
 
 import math
 import re
@@ -43,7 +43,7 @@ STATES = {
 ID_PREFIX = "service:"
 
 _NO_AGENT = "no agent runs beside the service"
-# The keys of other kinds of checks, and why the registry cannot make them.
+# The keys of other kinds of checks, and why the registry cannot run them.
 _NOT_OFFERED = {
     "DockerContainerID": _NO_AGENT,
     "Args": _NO_AGENT,
@@ -83,7 +83,7 @@ def definitions(body: Document) -> list[Document]:
 
 
 def is_made_up(check_id: str, consul_id: str) -> bool:
-    """True if a check of this service has the id that it gets by default."""
+    """True if a check id is one of the default ids for this service's checks."""
     own = ID_PREFIX + consul_id
     return check_id == own or (
         check_id.startswith(f"{own}:") and check_id[len(own) + 1 :].isdigit()
@@ -91,7 +91,7 @@ def is_made_up(check_id: str, consul_id: str) -> bool:
 
 
 def own_id(definition: Document) -> str:
-    """Return the id of a check that is registered by itself: by default its name."""
+    """Return the id of a separately registered check. It defaults to the name."""
     key = next(filter(definition.get, ("ID", "CheckID")), "Name")
     check_id = definition.text(key, limits.MAX_CHECK_ID_LENGTH, is_required=True)
     definition.skip_if("CheckID", check_id)

@@ -1,4 +1,4 @@
-"""The ``Definition`` of a check in ``catalog/register``. Pure.
+"""The ``Definition`` of a check in ``catalog/register``. No I/O.
 
 Such a check is never run, but Terraform reads its definition back and compares it. No
 probe needs the secrets, so they are hidden before the definition is stored.
@@ -58,7 +58,7 @@ def without_definition(check: NamedCheck) -> NamedCheck:
 
 
 def stored_definition(check: NamedCheck) -> dict[str, object]:
-    """Return what ``with_definition`` has stored; empty for any other check."""
+    """Return what ``with_definition`` has stored, or {} for any other check."""
     for name, value in check.headers if check.is_reported else ():
         if name == PROBE_HEADER and value.startswith(_DEFINED_AS):
             return dict(orjson.loads(value.removeprefix(_DEFINED_AS)))

@@ -1,9 +1,9 @@
-"""Reads a JSON object as Consul does. Pure.
+"""Reads a JSON object as Consul does. No I/O.
 
 Keys may have any letter case, with or without underscores. Null and other empty values
 mean absent, since Go's clients send all fields. Errors name a field as it was sent.
 
-A document notes which fields were read, so that none is dropped without a warning.
+A document tracks which fields were read, so that no field is dropped without a warning.
 """
 
 import math
@@ -42,7 +42,7 @@ _DURATION = re.compile(rf"[+-]?(?:0|(?:{_PART.pattern})+)")
 
 
 def go_seconds(value: object) -> float | None:
-    """Return one of Go's durations in seconds; None if it is something else.
+    """Parse a Go duration into seconds, or return None if it is invalid.
 
     >>> go_seconds("1m30s"), go_seconds("500ms"), go_seconds(2_000_000_000)
     (90.0, 0.5, 2.0)
@@ -63,7 +63,7 @@ def _seconds_in(text: str) -> float | None:
 
 
 class _Folded(dict[str, str]):
-    """Maps a key to what all its spellings have in common, and caches short keys."""
+    """Maps a key to lower case without underscores, and caches short keys."""
 
     def __missing__(self, key: str) -> str:
         found = key.lower().replace("_", "")
@@ -83,8 +83,9 @@ def key_set(keys: Iterable[str]) -> frozenset[str]:
 
 
 class Document:
-    """One object of a body. Its methods take keys as Consul's documentation has them,
-    and raise InvalidField.
+    """One JSON object of a request body.
+
+    Its methods take keys as Consul's documentation spells them, and raise InvalidField.
     """
 
     def __init__(self, sent: Fields, prefix: str = "", warn: Warn = ignore) -> None:
@@ -114,7 +115,7 @@ class Document:
         return self._prefix + visible(written[:MAX_SHOWN_KEY_CHARS])
 
     def invalid(self, key: str, rule: str) -> InvalidField:
-        """Return the refusal of a field."""
+        """Return the error for an invalid field."""
         return fields.invalid(self.name(key), rule)
 
     def has(self, key: str) -> bool:
@@ -122,7 +123,7 @@ class Document:
         return _FOLDED[key] in self._written
 
     def has_any(self, keys: frozenset[str]) -> bool:
-        """True if a field of a ``key_set`` has a value. It saves asking for each."""
+        """True if any field of a ``key_set`` has a value. Faster than many ``get``s."""
         return not keys.isdisjoint(self._values)
 
     def get(self, key: str) -> object:
@@ -131,12 +132,12 @@ class Document:
         return self._unread.pop(folded, None) or self._values.get(folded)
 
     def skip(self, *keys: str) -> None:
-        """Let fields count as read, so that they get no warning."""
+        """Mark fields as read, so that they cause no warning."""
         for key in keys:
             self._unread.pop(_FOLDED[key], None)
 
     def skip_if(self, key: str, value: object) -> None:
-        """Let a field count as read if it has the value that holds anyway."""
+        """Mark a field as read if it has ``value``, which applies anyway."""
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
 
@@ -145,7 +146,7 @@ class Document:
         self.warn(f"{self.name(key)} {how}")
 
     def warn_of_unread(self) -> None:
-        """Name the fields that have a value but were never read, at any depth."""
+        """Warn about the fields that have a value but were never read, at any depth."""
         names = self._unread_names()
         for first in range(0, len(names), NAMED_AT_ONCE):
             some = ", ".join(names[first : first + NAMED_AT_ONCE])
@@ -195,12 +196,12 @@ class Document:
         return fields.string(value, self.name(key)) if value else ""
 
     def remark(self, key: str, max_length: int) -> str:
-        """Return a text for people, in one line and cut to a length."""
+        """Return a human-readable text as one line, truncated to ``max_length``."""
         text = self.free_text(key)
         return text and kept_text(text, self.name(key), max_length, self.warn)
 
     def integer(self, key: str, high: int) -> int:
-        """Return a whole number from 0 on; 0 if it is absent."""
+        """Return an integer from 0 to ``high``, or 0 if it is absent."""
         value = self.get(key)
         return fields.whole_number(value, self.name(key), 0, high) if value else 0
 
@@ -266,7 +267,7 @@ _EMPTY = Document({})
 
 
 def _has_value(value: object) -> bool:
-    """Go's clients send objects of empty fields, such as ``{"Expose": {}}``."""
+    """True unless empty. Go's clients send empty objects such as ``{"Expose": {}}``."""
     return any(value.values()) if isinstance(value, dict) else bool(value)
 
 

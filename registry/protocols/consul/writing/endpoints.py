@@ -1,4 +1,4 @@
-"""The handlers of Consul's writes: each parses, calls a write and answers."""
+"""The handlers of Consul's writes: each parses, calls a write and responds."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -50,7 +50,7 @@ _STATE_OF_PATH = {
     "agent/check/fail/": CheckState.FAILING,
 }
 
-# The options of the URL that every write accepts.
+# The query options that every write accepts.
 _OPTIONS = frozenset(("token", "dc", "datacenter", "ns", "partition", "pretty"))
 
 _TRUE = Reply(200, (("Content-Type", "application/json; charset=utf-8"),), b"true")
@@ -65,7 +65,6 @@ class Writes:
         self._context = context
 
     def routes(self) -> list[Route]:
-        """Return the paths of these handlers."""
         queued = Priority.REGISTRATION
         return [
             _put(
@@ -124,7 +123,10 @@ class Writes:
     async def _by_id(
         self, request: Request, write: Callable[[str], Awaitable[None]]
     ) -> Reply:
-        """Write to the service that the path names by its id, or else by a short id."""
+        """Call ``write`` with the path's service id.
+
+        If unknown, try it as a short id.
+        """
         sent = request.match_info["service_id"]
         try:
             await write(sent)
@@ -242,7 +244,8 @@ class Writes:
     async def _deregister_in_catalog(self, request: Request) -> Reply:
         body = await self._catalog_body(request, spelling.judge_removal)
         node = services.node_of(body)
-        # Never take a wrong id, such as 0, for none: that means the whole node.
+        # An invalid id, such as 0, must not count as absent: that would deregister the
+        # whole node.
         consul_id = body.strict_text("ServiceID", services.MAX_ID_LENGTH)
         check_id = body.strict_text("CheckID", limits.MAX_CHECK_ID_LENGTH)
         subject = {"node": node, "service_id": consul_id, "check_id": check_id}
@@ -251,7 +254,7 @@ class Writes:
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
         remote.refuse_node(self._context.catalog, node, seen_by(request))
-        # A replica's node also shows what is at its host, so ids are searched there.
+        # A replica's node also shows the services on its host, so search there too.
         hosts = [
             host
             for name, host in agents.replicas(self._context)
@@ -311,7 +314,7 @@ def _put(
     rule: Rule = WRITE,
     priority: Priority = Priority.FIRST,
 ) -> Route:
-    """``options``: those of the URL that the handler reads."""
+    """Return a PUT route that warns about query options other than ``options``."""
     known = _OPTIONS.union(options)
 
     def handle(request: Request) -> Awaitable[Answer]:
@@ -331,14 +334,14 @@ def _text_option(request: Request, option: str, max_length: int) -> str:
 
 
 def _maintenance(request: Request) -> tuple[bool, str]:
-    """Read whether a maintenance is to be on, and its reason."""
+    """Read whether maintenance should be enabled, and the reason."""
     is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
     reason = _text_option(request, "reason", limits.MAX_REASON_LENGTH)
     return is_on, signed(request, reason)
 
 
 def _describe(request: Request, service: services.SentService) -> None:
-    """Tell the audit log and the log of refusals what a request is about."""
+    """Set the request's subject for the audit log and the log of refusals."""
     request[parse.SUBJECT] = {
         "name": service.request.name,
         "service_id": service.consul_id,

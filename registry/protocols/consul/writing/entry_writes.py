@@ -20,9 +20,9 @@ from registry.protocols.consul.writing.writer import FINALIZE, Writer
 
 
 async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
-    """Register a node, a service and the status of checks, as far as they differ.
+    """Register a node, a service and check statuses, skipping unchanged parts.
 
-    ``read`` returns the entry, given the address that the node has so far.
+    ``read`` parses the entry, given the node's current address.
     """
     record = look_ups.own_record(writer)
     entry = read(record.host) if record and record.host else None
@@ -41,10 +41,11 @@ async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
 async def _add_to_node(
     writer: Writer, entry: CatalogEntry, record: Registration
 ) -> bool:
-    """Register a new service of an unchanged node; False for any other entry.
+    """Register a new service on an unchanged node. Return False for other entries.
 
-    That needs no barrier, which saves one of two round trips. The log checks that
-    the plain id is unused, and then the service can have no derived id either.
+    This case needs no read barrier, which saves one of two round trips. Applying the
+    log entry verifies that the plain id is unused, and then the service cannot have a
+    derived id either.
     """
     node, service = entry.node, entry.service
     if (
@@ -76,7 +77,7 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
     for sent in entry.checks:
         by_service.setdefault(sent.consul_id, []).append(sent.check)
     service, of_node = entry.service, by_service.pop("", [])
-    # Refuse before anything is written.
+    # Run all checks that can refuse the entry before anything is written.
     if service is not None:
         writer.rights.permit(service.request.name)
         by_service.pop(service.consul_id, None)
@@ -87,7 +88,7 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
     if not writer.context.write_rules().machines:
         _warn_of_lost_node(writer, entry)
     elif of_node or service or not (by_service and entry.node.keeps_known):
-        # First, so that a failing node never lists its new service.
+        # Write the node first, so that a failing node's new service is never listed.
         await node_writes.register(writer, entry, of_node)
     if service is not None:
         await service_writes.register(writer, service)

@@ -1,4 +1,4 @@
-"""Which registration a client means by an id. Pure.
+"""Resolves the ids that Consul's clients send to registrations. No I/O.
 
 In Consul an id is unique on one agent only, so a fleet may use the same id on every
 machine. Here ids are unique in the cluster. So each Consul id maps to two ids:
@@ -6,13 +6,13 @@ machine. Here ids are unique in the cluster. So each Consul id maps to two ids:
     plain     the same text, if it is a valid id of ours; the first client gets it
     private   derived from the id and the client; used if the plain one is taken
 
-A look-up tries the client's own registration first. A client without a registration may
+A lookup tries the client's own registration first. A client without a registration may
 be an operator, or may come through another proxy. It gets another client's registration
 if there is only one candidate. That does not apply to a client whose registration was
 replaced: when that client stops, it must not deregister its successor.
 
-A client that is *alone* on its agent or node never gets, or replaces, a registration of
-another client.
+A client that has its own agent or names a node (``is_alone``) never gets or replaces
+another client's registration.
 
 All of this happens within the `Scope` of the client's token.
 """
@@ -37,14 +37,14 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import canonical_host
 from registry.wire.fields import SERVICE_ID
 
-# Clients find their registrations by derived ids, so none of this can ever change.
+# Clients find their registrations by derived ids, so these values must never change.
 _READABLE_CHARS = 100
 _DIGEST_BYTES = 8
 _NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
 
 
 class Client(Struct, frozen=True, gc=False):
-    """Stands for Consul's agent: the client's address, or the node that it names."""
+    """The equivalent of Consul's agent: a client's address, or the node it names."""
 
     origin: str = ""
     node: str = ""
@@ -53,17 +53,17 @@ class Client(Struct, frozen=True, gc=False):
 
     @property
     def is_alone(self) -> bool:
-        """True if it shares no ids with other clients."""
+        """True if the client shares no ids with other clients."""
         return self.has_own_agent or bool(self.node)
 
     @property
     def scope(self) -> str:
-        """The text that its private ids are derived from."""
+        """The text from which the client's private ids are derived."""
         return f"node {self.node.lower()}" if self.node else self.origin
 
     @property
     def machine(self) -> str:
-        """The name of its machine."""
+        """The name of the client's machine."""
         return self.node or annotations.machine_at(self.origin)
 
     def owns(self, registration: Registration) -> bool:
@@ -73,14 +73,14 @@ class Client(Struct, frozen=True, gc=False):
         return annotations.text(registration, annotations.ORIGIN) == self.origin
 
     def registrations(self, catalog: Catalog) -> Iterator[Registration]:
-        """Yield all registrations that it owns. The caller must not pause."""
+        """Yield all the client's registrations. Do not await while iterating."""
         if self.node:
             return nodes.services_on(catalog, self.node)
         return nodes.annotated(catalog, annotations.ORIGIN, self.origin)
 
 
 class IdLookup(Struct, frozen=True, gc=False):
-    """The result of a look-up."""
+    """The result of a lookup."""
 
     registration: Registration | None = None
     # False if a replica that is behind could have missed a better match.
@@ -108,7 +108,7 @@ def private_id(consul_id: str, client: Client) -> ServiceId:
     return _derived(consul_id, client.scope)
 
 
-# A registration asks for its id before and after its write.
+# Cached, because a registration needs its id both before and after the write.
 @lru_cache(1_024)
 def _derived(consul_id: str, scope: str) -> ServiceId:
     both = f"{consul_id}\n{scope}".encode("utf-8", "surrogatepass")
@@ -135,7 +135,8 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
     ):
         holder = None
     if holder is None or _gives_way(holder, service, client):
-        # Replicas of 0.2.0 know no substitutes, but they do look up the private id.
+        # Replicas of 0.2.0 do not support substitute ids, but do look up the private
+        # id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -147,7 +148,8 @@ def _at_its_address(
     catalog, request = scope.catalog, service.request
     for key in catalog.instances.keys_of(request.name, request.host, request.port):
         is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
-        # A new id must not cost a look at each of thousands of monitoring targets.
+        # Limit the search for a new id: one address may have thousands of monitoring
+        # targets.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
         for found in islice(nodes.registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):
@@ -164,7 +166,8 @@ def _gives_way(holder: Registration, service: SentService, client: Client) -> bo
         return False
     is_same_host = canonical_host(holder.host) == canonical_host(request.host)
     is_of_our_api = not annotations.text(holder, annotations.ORIGIN)
-    # Without checks, nothing would ever end the holder after the service has moved.
+    # Without checks, nothing would ever remove the old registration after the service
+    # moves.
     return is_same_host or is_of_our_api or not holder.checks
 
 
@@ -211,7 +214,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
     """Return the registration that has the check which a client means."""
     owners = iter(scope.catalog.results.owners(check_id))
     only = scope.exact(next(owners, ""))
-    # Nearly every report ends here, and needs no private id.
+    # A fast path for nearly all reports, which avoids computing a private id.
     if only and only.name and client.owns(only) and next(owners, None) is None:
         return IdLookup(only, is_certain=True)
     for consul_id in _services_named_in(check_id):
@@ -236,10 +239,11 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
 
 
 def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration | None:
-    """Return the client's last registration with a check, which has the id at Consul.
+    """Return the client's newest registration that has a check, as Consul would.
 
-    A whole fleet may share the id, and one client may own the whole fleet. So the
-    check's owners and the client's registrations are searched in step.
+    A whole fleet may share the check id, and one client may own the whole fleet. So we
+    iterate over the check's owners and the client's registrations in parallel, and stop
+    at the end of the shorter list.
     """
     registrations = client.registrations(scope.catalog)
     found: list[Registration] = []
@@ -254,7 +258,7 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 
 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
-    """Yield a check's owners, newest first; None for machines and hidden services."""
+    """Yield a check's owners, newest first, with None for machines and hidden ones."""
     for owner in map(scope.exact, scope.catalog.results.owners(check_id)):
         yield owner if owner is not None and not owner.is_machine else None
 
@@ -265,9 +269,9 @@ def has_check(owner: Registration, check_id: str) -> bool:
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
-    """Return the registration with this TTL check that has lost its address.
+    """Find the owner of a TTL check that was replaced by another at its address.
 
-    It is certain if it is the client's own.
+    The result is certain if the registration is the client's own.
     """
     replaced = scope.catalog.tombstones.replaced_with(check_id)
     owners = [r for r in replaced if scope.covers(r.name)]

@@ -1,8 +1,8 @@
-"""`consul leave` and `consul force-leave`: a machine goes, and frees its address.
+"""`consul leave` and `consul force-leave`: a machine leaves and frees its address.
 
-In Consul the agent stops, and takes its services, checks and maintenance along. Here
-the machine's programs can still reach the registry, and a proxy may hide many machines
-behind one address. So only what has certainly gone ends at once.
+In Consul, the agent stops, and its services, checks and maintenance disappear with it.
+Here the machine's programs can still reach the registry, and a proxy may hide many
+machines behind one address. So we immediately remove only what is certainly gone.
 """
 
 from functools import partial
@@ -24,9 +24,10 @@ from registry.state.catalog.indexes import LEFT, host_value
 
 
 async def leave(writer: Writer) -> str:
-    """End what the machine has written on the agent's paths, as far as it may.
+    """Deregister the machine's services and checks, as far as the token permits.
 
-    Return why its programs may still run; empty if nothing says so.
+    Only writes through the agent's paths are undone. Return a reason why the machine's
+    programs may still be running, or "" if there is no sign of that.
     """
     writer.rights.permit_any()
     await writer.catch_up()
@@ -55,7 +56,10 @@ async def leave(writer: Writer) -> str:
 
 
 def _doubt(writer: Writer) -> str:
-    """All services count here, or a narrow token would take a machine for dead."""
+    """Return a reason why the machine's programs may still be running, or "".
+
+    This looks at all services. Otherwise a narrow token could make a machine look dead.
+    """
     client, catalog = writer.client, writer.catalog
     machine = host_value(client.machine)
     sent = list(Client(client.origin or machine).registrations(catalog))
@@ -94,12 +98,12 @@ def _services(writer: Writer) -> list[Registration]:
 
 
 def _is_due(writer: Writer, records: list[Registration], r: Registration) -> bool:
-    """True if a service must end now, or must still get checks that end it."""
+    """True if a service must be deregistered now, or its checks need a removal time."""
     if _waits_for_checks(writer, records, r):
         return _ending_soon(r) != r.checks
     client = writer.client
     if client.node and _passes(writer, r):
-        return False  # As in Consul, force-leave spares a living machine.
+        return False  # As in Consul, force-leave spares a machine that is alive.
     node = annotations.node_name(r)
     return client.has_own_agent or host_value(node) == host_value(client.machine)
 
@@ -107,9 +111,10 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
 def _waits_for_checks(
     writer: Writer, records: list[Registration], service: Registration
 ) -> bool:
-    """True if the records keep a service off the lists, and it has checks.
+    """True if the records keep a service unlisted, and the service has checks.
 
-    If it ended now, its program could register again, and would then be listed.
+    Its checks should then remove it. If it were deregistered now, its program could
+    register again, and would then be listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(

@@ -1,7 +1,7 @@
-"""Finds the registration, the check or the record of a node that a write means.
+"""Finds the registration, check or node record that a write refers to.
 
-The catalog of this replica may be behind, so an uncertain look-up of a service or a
-check is repeated behind a barrier. It finds only what the client's token may register.
+This replica's catalog may be behind, so an uncertain lookup of a service or a check is
+repeated after a read barrier. A lookup finds only what the client's token may register.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ from registry.protocols.plain_errors import shown
 from registry.state.catalog.instances.machines import record_id
 from registry.support.names.prefix_patterns import matches
 
-# How many owners of a check are looked at, only to explain a refusal.
+# How many owners of a check to inspect when we only need to explain a refusal.
 MAX_EXPLAINED = 100
 
 _AMBIGUOUS = (
@@ -39,9 +39,9 @@ _NARROW = " Only services that the token may register were searched."
 async def service(
     writer: Writer, consul_id: str, *, must_be_recent: bool = False
 ) -> Registration:
-    """Return the registration that an id means. Raises UnknownServiceId.
+    """Return the registration that an id refers to. Raises UnknownServiceId.
 
-    ``must_be_recent`` catches up first, as this replica may miss a successor.
+    ``must_be_recent`` catches up first, as this replica may lack a newer registration.
     """
     found = await _look_up(
         writer,
@@ -64,7 +64,7 @@ async def check_owner(
 ) -> Registration:
     """Return the registration, or the record of a machine, that has a check.
 
-    ``revives``: the request proves that the service lives, as a heartbeat does.
+    Set ``revives`` if the request proves that the service is alive, like a heartbeat.
     """
     found = await _look_up(writer, lambda: _find_check(writer, check_id))
     if revives and not found.is_certain:
@@ -95,7 +95,7 @@ def _is_elsewhere(writer: Writer, check_id: str) -> bool:
 
 
 def _find_check(writer: Writer, check_id: str) -> IdLookup:
-    """As on an agent, the id belongs to the check that was registered last."""
+    """Find a check's owner. As on Consul's agent, the newest registration wins."""
     if (record := record_with(writer, check_id)) is not None:
         guest = ids.own_with_check(writer.scope, check_id, writer.client)
         if guest is None or guest.generation < record.generation:
@@ -106,7 +106,8 @@ def _find_check(writer: Writer, check_id: str) -> IdLookup:
 async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
     """Revive the check's registration if another service has taken its address.
 
-    Another client's is revived only if no ``present`` registration can be meant.
+    Another client's registration is revived only if the lookup ``present`` found no
+    candidate.
     """
     found = ids.find_displaced(writer.scope, check_id, writer.client)
     if found.registration is None or not (found.is_certain or present == IdLookup()):
@@ -158,13 +159,13 @@ def records_of_others(writer: Writer) -> list[Registration]:
 
 
 def own_record(writer: Writer) -> Registration | None:
-    """Return the machine's record for exactly the rights of this client."""
+    """Return the machine's record for exactly this client's permissions."""
     own_id = record_id(writer.client.machine, writer.rights.services())
     return writer.catalog.registration(own_id)
 
 
 def known_record(writer: Writer) -> Registration | None:
-    """Return the record that describes the node: the client's own, or a wider."""
+    """Return the node's record: the client's own, or one with wider permissions."""
     if (own := own_record(writer)) is not None:
         return own
     services = writer.rights.services()
@@ -197,7 +198,7 @@ def record_with(writer: Writer, check_id: str) -> Registration | None:
 
 
 def guests(writer: Writer) -> list[Registration]:
-    """Return the registrations on the client's node that it may change."""
+    """Return the registrations on the client's node that the client may change."""
     found = writer.client.registrations(writer.catalog)
     return [guest for guest in found if writer.scope.covers(guest.name)]
 

@@ -15,10 +15,11 @@ from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
 from registry.support.names.addresses import canonical_host
 
-# The registrations, or sessions, that one request for a whole node ends or moves.
+# The most registrations or sessions that one request for a node ends or moves.
 MAX_OF_A_NODE = 1_000
-# Beyond so many records, a service's node gets none. Some registrators name a new node
-# for each pod and never deregister it, which must not fill the catalog.
+# Above this many records, registering a service creates no record for its node. Some
+# registrators name a new node for each pod and never deregister it, which must not fill
+# the catalog.
 MAX_DESCRIBED_NODES = 100_000
 
 
@@ -53,20 +54,21 @@ async def _try_to_register(
     checks = changes.with_statuses(() if before is None else before.checks, checks)
     request = records.with_checks(request, before, checks)
     if node.address and not node.skips_update:
-        # The record comes last, so that a retry still finds the address new.
+        # Write the record last, so that a retry still sees that the address has
+        # changed.
         await _move_services(writer, entry, "" if known is None else known.host)
     await writer.write_record(request, before)
 
 
 async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) -> None:
-    """Give the node's address to its services that have none of their own.
+    """Move the services that have no address of their own to the node's address.
 
-    Only a request about the node alone does so. Clients of version 0.2.0 may send
-    one ``Node`` with another ``Address`` for each service.
+    Only a request about the node alone moves them. Clients of version 0.2.0 may send
+    the same ``Node`` with a different ``Address`` for each service.
     """
     host = canonical_host(entry.node.address)
     if entry.checks and former_host in ("", host):
-        return  # It only reports checks.
+        return  # The request only reports checks.
     if entry.service is None and not any(sent.consul_id for sent in entry.checks):
         behind = [one for one in look_ups.guests(writer) if _is_left_behind(one, host)]
         await for_each(behind, lambda one: _move(writer, one, host), "moved")
@@ -96,12 +98,13 @@ async def _move(writer: Writer, guest: Registration, host: str) -> None:
 
 
 async def deregister(writer: Writer) -> None:
-    """End the client's node and its registrations, as far as the client may."""
+    """Deregister the client's node and its services, as far as the token permits."""
     writer.rights.permit_any()
     await writer.catch_up()
     found = {guest.service_id: guest for guest in look_ups.guests(writer)}
     if writer.context.config.consul.agent_per_machine:
-        # What the machine has registered without that setting is on other nodes.
+        # Services that the machine registered before this setting was enabled are shown
+        # on other nodes.
         older = Client(writer.client.node).registrations(writer.catalog)
         found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
     await for_each(list(found.values()), writer.end_if_there, "deregistered")
@@ -136,7 +139,10 @@ async def for_each[T](
     done: str,
     what: str = "services",
 ) -> None:
-    """Write to the items of a node together. The two texts are for the message."""
+    """Call ``write`` for a node's items concurrently.
+
+    ``done`` and ``what`` are words for the error message if there are too many items.
+    """
     writes = map(write, found[:MAX_OF_A_NODE])
     for result in await asyncio.gather(*writes, return_exceptions=True):
         if result is not None:

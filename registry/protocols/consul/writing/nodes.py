@@ -1,7 +1,7 @@
-"""What the record of a node becomes after a write. Pure.
+"""Computes the new record of a node after a write. No I/O.
 
-Each set of rights has a record of its own, so a client never changes what a client with
-other rights has written.
+Each set of permissions has its own record, so a client never changes what a client with
+other permissions has written.
 """
 
 from collections.abc import Collection, Sequence

@@ -27,9 +27,10 @@ def client_of(request: Request, config: Config) -> Client:
 
 
 def origin_of(request: Request, config: Config) -> str:
-    """Return the address that tells a client from other clients.
+    """Return the address that distinguishes a client from other clients.
 
-    Each machine may call a replica of its own, so loopback stands for that machine.
+    Each machine may call its own local replica, so a loopback address is replaced by
+    the address of this replica's machine.
     """
     address = _address_of(request)
     if address != SOCKET and not is_loopback(address):
@@ -44,7 +45,7 @@ def own_machine(config: Config) -> str:
 
 
 def _address_of(request: Request) -> str:
-    """Return the address of the client: the first that a proxy names, or its own."""
+    """Return the client's address: the first forwarded one, or else the peer's."""
     named = named_address(request.headers) if is_forwarded(request) else ""
     return named or _peer_of(request) or SOCKET
 
@@ -58,7 +59,7 @@ def default_host(request: Request, config: Config) -> str:
             return host
     if own := _own_host(config):
         return own
-    # Few services listen at ::1, although their client has resolved localhost to it.
+    # Few services listen on ::1, even if their client resolved localhost to it.
     return peer if peer.startswith("127.") else "127.0.0.1"
 
 

@@ -22,14 +22,14 @@ _OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=tru
 async def register(
     writer: Writer, service: SentService, *, keeps_checks: bool = True
 ) -> None:
-    """Make or replace a registration."""
+    """Create or replace a registration."""
     writer.rights.permit(service.request.name)
     await repeated(lambda: try_to_register(writer, service, keeps_checks))
     await finish_registering(writer, service)
 
 
 async def finish_registering(writer: Writer, service: SentService) -> None:
-    """End older registrations with this id, and take its checks' ids from the node."""
+    """Remove older registrations with this id, and node checks with the same ids."""
     # This replica has caught up by now, and may see an older registration.
     own = ids.own_registrations(writer.scope, service.consul_id, writer.client)
     for older in own[1:]:
@@ -72,7 +72,8 @@ async def try_to_register(
         return  # Registrators repeat everything at intervals.
     neighbours = _neighbours(writer, request)
     ending = None
-    # A service that moves replaces its former registration, too, but only once.
+    # Record only a repeated takeover of the id. A single one may just be a service that
+    # moved.
     if (
         before is not None
         and before.host != canonical_host(request.host)
@@ -96,7 +97,7 @@ def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
 
 
 def _warn_of_ended(writer: Writer, left: set[str]) -> None:
-    """``left``: the services that have left the address during this request."""
+    """Warn if this request replaced any of ``left``, which have left the address."""
     ended = [
         name
         for name in sorted(left)
@@ -113,9 +114,9 @@ def _warn_of_ended(writer: Writer, left: set[str]) -> None:
 def _warn_if_elsewhere(
     writer: Writer, replaced: Registration, new: RegistrationRequest
 ) -> None:
-    """The service has moved, or two machines take the id from each other."""
+    """Warn if the host changed: the service moved, or two machines share an id."""
     if canonical_host(replaced.host) != canonical_host(new.host):
-        # A registration of our own API gives way even if it has a check.
+        # A registration from the native API is replaced even if it has a check.
         is_consuls = annotations.text(replaced, annotations.ORIGIN)
         remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
         writer.warn(
@@ -129,7 +130,8 @@ async def deregister(writer: Writer, consul_id: str) -> None:
     try:
         found = await look_ups.service(writer, consul_id, must_be_recent=True)
     except UnknownServiceId:
-        # A late report must not revive it.
+        # Deregister a displaced registration too, so that a late report cannot revive
+        # it.
         displaced = ids.own_displaced(writer.scope, consul_id, writer.client)
         if not displaced:
             raise
@@ -143,7 +145,7 @@ async def deregister(writer: Writer, consul_id: str) -> None:
 
 
 def _ending(writer: Writer, ended: Registration) -> ClientTrouble | None:
-    """Describe the end of a registration, if it lives and is another machine's."""
+    """Return a trouble note if the client ends another machine's live registration."""
     client, instance = writer.client, writer.catalog.instance(ended.service_id)
     owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
     if client.node or owner in ("", client.machine) or COPY_MARK in ended.metadata:
@@ -177,5 +179,8 @@ async def set_maintenance(
 
 
 def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:
-    """A barred registration is written again, as its name may be free by now."""
+    """True if a write can be skipped.
+
+    A blocked one cannot: its name may be free now.
+    """
     return not before.bars and changes.is_same(request, before)

@@ -1,4 +1,4 @@
-"""Translates the bodies that describe a service into registrations. Pure.
+"""Translates the bodies that describe a service into registrations. No I/O.
 
 The results have no ``service_id`` yet, because that id depends on the catalog.
 """
@@ -56,7 +56,7 @@ class CatalogCheck(Struct, frozen=True, gc=False):
 
 
 class Node(Struct, frozen=True, gc=False):
-    """What ``catalog/register`` says of its node. Empty texts were not sent."""
+    """The node in the body of ``catalog/register``. Absent fields are empty strings."""
 
     name: str
     address: str
@@ -64,7 +64,7 @@ class Node(Struct, frozen=True, gc=False):
     # A JSON object.
     tagged_addresses: str
     metadata: dict[str, MetadataValue]
-    # True if a node that exists is to stay as it is.
+    # True if an existing node must be left unchanged.
     skips_update: bool
 
     @property
@@ -83,7 +83,7 @@ class CatalogEntry(Struct, frozen=True, gc=False):
 
 
 def of_agent(body: Document, default_host: str) -> SentService:
-    """Read ``agent/service/register``; ``default_host`` stands in for ``Address``."""
+    """Parse ``agent/service/register``. ``Address`` defaults to ``default_host``."""
     service = _service(body, "Name", _host(body) or default_host)
     request = service.request
     address = Address(request.host, request.port)
@@ -92,7 +92,7 @@ def of_agent(body: Document, default_host: str) -> SentService:
 
 
 def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
-    """Read ``catalog/register``; ``known_address`` is the node's address so far."""
+    """Parse ``catalog/register``. ``known_address`` is the node's current address."""
     node = _node(body)
     found: dict[tuple[str, str], CatalogCheck] = {}
     for definition in checks.definitions(body):
@@ -118,7 +118,7 @@ def node_of(body: Document) -> str:
 
 
 def checked_service(definition: Document) -> str:
-    """Return the id of the service that a check belongs to; empty: to the node."""
+    """Return the id of the service that a check belongs to, or "" for a node check."""
     consul_id = definition.text("ServiceID", MAX_ID_LENGTH)
     if not consul_id and definition.peek("ServiceName"):
         raise definition.invalid(
@@ -278,7 +278,7 @@ def _metadata(sent: Document, key: str) -> dict[str, MetadataValue]:
 
 
 def _host(sent: Document) -> str:
-    """Return ``Address``; empty if it names no machine."""
+    """Return ``Address``, or "" if it is absent or a wildcard."""
     host = sent.text("Address", limits.MAX_HOST_LENGTH).strip()
     if not host:
         return ""

@@ -1,11 +1,11 @@
-"""Finds the keys of a body that are no fields of Consul. Pure.
+"""Finds the keys in a body that are not fields of Consul's API. No I/O.
 
-A mistyped ``Check`` would leave a service listed for good, and a mistyped ``ServiceID``
+A mistyped ``Check`` would leave a service listed forever, and a mistyped ``ServiceID``
 would deregister a whole node. So a key that resembles a field is refused with
 InvalidField. Other unknown keys only get a warning, as a newer Consul may know them.
 
 The lists follow Consul 1.21 and its clients. Clients send back what they have read, so
-the fields of answers are accepted. A field that no translation reads gets a warning
+the fields of responses are accepted. A field that no translation reads gets a warning
 from ``Document``, unless the registry fills it in itself.
 """
 
@@ -122,7 +122,7 @@ def _judge_checks(body: Document) -> None:
 
 
 def _refuse_file(body: Document, singular: str, other_way: str = "") -> None:
-    """Refuse a definition as it is written in the configuration of Consul's agent."""
+    """Refuse a body that has the format of a Consul agent's configuration file."""
     for key in (singular, f"{singular}s"):
         if not body.peek("Name") and isinstance(body.peek(key), dict | list):
             advice = f"send each inner object by itself{other_way}"

@@ -1,4 +1,4 @@
-"""What the writes of services, checks and nodes share during one request.
+"""The per-request state that the writes of services, checks and nodes share.
 
 Most writes read the catalog of this replica first, which may be behind. So a
 registration is written only if what it replaces is still there (compare-and-set).
@@ -21,9 +21,9 @@ FINALIZE = "`registry upgrade finalize`"
 
 
 class Writer(BaseWriter):
-    """Writes to the catalog for one request, with its client's rights and its deadline.
+    """Writes to the catalog for one request, with its permissions and its deadline.
 
-    Callers check the client's rights before they write.
+    Callers check the client's permissions before they write.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class Writer(BaseWriter):
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None
     ) -> None:
-        """Write the record of a node, unless it is unchanged. It has not left."""
+        """Write a node's record without the mark ``LEFT``, unless it is unchanged."""
         if LEFT in request.annotations:
             pairs = tuple(pair for pair in request.annotations if pair != LEFT)
             request = replace(request, annotations=pairs)

@@ -1,4 +1,4 @@
-"""Renders lists with pauses, once for all clients, and caches them."""
+"""Renders each list once for all clients, in paced steps, and caches the result."""
 
 import asyncio
 from collections.abc import Callable, Hashable, Iterator
@@ -22,16 +22,16 @@ from registry.protocols.eureka.reading.lists import (
 from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 
 MAX_KEPT_BYTES = 256 * 1024**2
-# What a cached answer takes beside its body, with a long name in its query.
+# The memory of a cached response besides its body, assuming a long name in its query.
 ENTRY_BYTES = 1_024
-# Different answers that are being rendered, or wait to be rendered.
+# The limit on distinct responses that are being rendered or are queued for it.
 MAX_RENDERINGS = 1_000
-# An answer with more instances is large. A large answer is still sent for ``REUSE_S``
-# after a change, and only ``MAX_LARGE`` of them are rendered at once.
+# A response with more instances is large. A large response is reused for ``REUSE_S``
+# even after a change, and only ``MAX_LARGE`` of them are rendered at once.
 LARGE = 2_000
 REUSE_S = 0.5
 MAX_LARGE = 2
-# Old changes leave a delta in steps of this time.
+# Old changes expire from a cached delta at this interval.
 DELTA_STEP_S = 10.0
 PIECE_BYTES = 256 * 1024
 # Netflix's server gives the lists of VIP addresses no version.
@@ -40,13 +40,13 @@ NO_VERSION = -1
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """All that an answer depends on, beside the catalog."""
+    """Everything that a response depends on, besides the catalog."""
 
     select: Callable[[State, MayRead], Steps[ApplicationList]]
     is_delta: bool
-    # None: all instances.
+    # What to look up, or None for all instances.
     term: Term | None
-    # The names and prefixes that the client may discover; None: all.
+    # The names and prefixes that the client may discover, or None for all.
     readable: tuple[str, ...] | None
     form: Format
     is_gzip: bool
@@ -58,7 +58,7 @@ class Query:
 class RenderedList:
     """A body, and the state that it shows."""
 
-    # None: there is no such application.
+    # None if there is no such application.
     pieces: list[bytes] | None
     stamp: Hashable
     # When the state was taken.
@@ -83,7 +83,7 @@ class Answers:
         self._large = asyncio.Semaphore(MAX_LARGE)
 
     async def get(self, query: Query) -> RenderedList:
-        """Return the answer as of now. The caller sets a deadline.
+        """Return an up-to-date list. The caller sets a deadline.
 
         Raises Overloaded.
         """
@@ -101,20 +101,20 @@ class Answers:
             answer = await asyncio.shield(self._renderings[query])
             if serves(answer):
                 return answer
-        # This rendering began after the request.
+        # Any rendering from here on began after the request, so it is recent enough.
         return await asyncio.shield(self._renderings.get(query) or self._begin(query))
 
     def version(self, query: Query) -> Hashable:
-        """Return a value that changes with an answer; None: the mirror is behind."""
+        """Return a value that changes with the list, or None if the mirror lags."""
         return self._stamp(query) if self._is_settled(query) else None
 
     def current(self, query: Query) -> RenderedList | None:
-        """Return the answer as of now, if it is rendered already."""
+        """Return the up-to-date list, if it is already rendered."""
         answer = self._kept.get(query)
         return answer if answer and answer.stamp == self.version(query) else None
 
     def close(self) -> None:
-        """End the renderings, as this replica stops."""
+        """Cancel the renderings when this replica stops."""
         for task in self._renderings.values():
             task.cancel()
 

@@ -1,4 +1,4 @@
-"""JSON and XML, as Netflix's server writes them. Pure.
+"""JSON and XML, as Netflix's server writes them. No I/O.
 
 The sources are ``EurekaJacksonCodec`` and ``Converters`` of Netflix's eureka-client.
 """
@@ -32,7 +32,7 @@ _EMPTY_MAP = {"@class": "java.util.Collections$EmptyMap"}
 _ESCAPES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#xd;"}
 # The characters to escape, and those that XML 1.0 cannot hold in any form.
 _ESCAPED = re.compile("[&<>\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
-# Letters that every parser takes in a name: Latin, Cyrillic, kana and Chinese.
+# Letters that every XML parser accepts in a name: Latin, Cyrillic, kana and Chinese.
 _LETTERS = (
     "A-Za-z\xc0-\xd6\xd8-\xf6\xf8-\xff\u0410-\u044f\u3041-\u3094\u30a1-\u30fa"
     "\u4e00-\u9fa5"
@@ -122,14 +122,14 @@ XML: Format = _Xml()
 
 
 def instance_document(form: Format, entry: Mirrored, heartbeat_ms: int) -> bytes:
-    """Return the answer about one instance."""
+    """Return the response body for one instance."""
     start, end = form.root("instance")
     text = form.instance(entry, heartbeat_ms)
     return start + text + form.instance_end(DeltaAction.ADDED) + end
 
 
 def application_document(form: Format, application: Application) -> Iterator[bytes]:
-    """Return the answer about one application, in small parts."""
+    """Return the response body for one application, in small parts."""
     start, end = form.root("application")
     yield start
     yield from _application(form, *application)
@@ -159,7 +159,7 @@ def _application(form: Format, app: str, runs: list[Run]) -> Iterator[bytes]:
 
 
 def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, Any]:
-    """Return an instance in the form of JSON, where "@" marks an attribute of XML."""
+    """Return an instance's fields as in JSON, where "@" marks an XML attribute."""
     instance = entry.sighting.instance
     registration = instance.registration
     said = described(registration)
@@ -206,7 +206,7 @@ def _port(number: int, *, is_enabled: bool) -> dict[str, object]:
 
 
 def _data_center(said: Original) -> dict[str, object]:
-    """A Java client fails on the whole list if it does not know a class or a name."""
+    """Use only known classes and names, or a Java client fails on the whole list."""
     if said.data_center_name == "Amazon":
         return {
             "@class": "com.netflix.appinfo.AmazonInfo",
@@ -220,7 +220,7 @@ def _data_center(said: Original) -> dict[str, object]:
 
 
 class _Texts(dict[str, str]):
-    """A map with a user's keys, in which "@" and "$" mean nothing."""
+    """A map with user-defined keys, in which "@" and "$" have no special meaning."""
 
 
 def _metadata(registration: Registration, said: Original) -> _Texts:

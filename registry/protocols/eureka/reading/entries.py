@@ -1,4 +1,4 @@
-"""An instance at one moment, as Eureka's clients know it."""
+"""Snapshots of instances, as Eureka's clients see them."""
 
 from collections.abc import Callable
 
@@ -29,7 +29,7 @@ _NOT_LISTED = {
 
 
 class Sighting(msgspec.Struct, frozen=True, gc=False):
-    """What the catalog said of an instance. It is cheap to make, and stays true."""
+    """An immutable snapshot of an instance in the catalog. It is cheap to create."""
 
     instance: Instance
     is_listed: bool = False
@@ -43,13 +43,13 @@ class Sighting(msgspec.Struct, frozen=True, gc=False):
 
 
 class Names(msgspec.Struct, frozen=True, gc=False):
-    """The names by which clients find an instance, or tell it from others."""
+    """The names by which clients find and identify an instance."""
 
-    # The rights of tokens refer to this name.
+    # The permissions of tokens refer to this name.
     service: str
-    # The Java clients and py-eureka-client go by this.
+    # The Java clients and py-eureka-client identify instances by this.
     identity: Identity
-    # eureka-js-client goes by this.
+    # eureka-js-client identifies instances by this.
     address: Address
     vips: str
     secure_vips: str
@@ -57,7 +57,7 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     alias: str = ""
     # A service of another token that had the application's name first; usually empty.
     senior: str = ""
-    # Where a link has copied it from; empty: it is ours.
+    # The datacenter from which a link copied the instance. Empty if it is local.
     datacenter: str = ""
 
     @property
@@ -66,23 +66,26 @@ class Names(msgspec.Struct, frozen=True, gc=False):
         return bool(self.datacenter) and not is_remote(self.service)
 
     def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
-        """True if a client with these rights gets the instance."""
+        """True if a client with these permissions gets the instance."""
         return may_read(self.service) and not (self.senior and may_read(self.senior))
 
 
 class Mirrored(msgspec.Struct, gc=False):
-    """An entry of the mirror. Only its texts are set later: a change replaces it."""
+    """An entry of the mirror.
+
+    A change replaces it; only its cached texts are mutable.
+    """
 
     sighting: Sighting
     names: Names
     status: EurekaStatus
     # The time of the last change, by this replica's monotonic clock.
     changed_s: float
-    # True if no client can know the instance in another state.
+    # True if no client can have seen an earlier state of the instance.
     is_new: bool = False
     # The revision of the mirror when it got this entry.
     revision: int = 0
-    # As rendered for lists; empty until a client asks.
+    # The cached renderings for lists. They are empty until a client asks.
     json: bytes = b""
     xml: bytes = b""
 
@@ -102,7 +105,7 @@ def sighting_at(catalog: Catalog, key: InstanceKey) -> Sighting | None:
 def entry_of(
     sighting: Sighting, changed_s: float, *, is_spare: bool = False
 ) -> Mirrored:
-    """``is_spare``: the instance has weight 0, and others take the calls."""
+    """Build an entry. ``is_spare`` means it has weight 0 and others take the calls."""
     registration = sighting.instance.registration
     said = described(registration)
     names = Names(
@@ -120,7 +123,7 @@ def entry_of(
 
 
 def described(registration: Registration) -> Original:
-    """Return what its client said, or would have said if it were one of Eureka's."""
+    """Return what the Eureka client sent, or an equivalent for other registrations."""
     if registration.datacenter:
         original = _said_at_source(registration)
     else:
@@ -133,7 +136,7 @@ def described(registration: Registration) -> Original:
     return Original(
         app=name.upper(),
         instance_id=registration.service_id,
-        # Clients put it into URLs as it is.
+        # Clients put the host name into URLs unchanged, so IPv6 needs brackets.
         host_name=f"[{host}]" if ":" in host else host,
         ip_address=host,
         port=port,
@@ -146,7 +149,10 @@ def described(registration: Registration) -> Original:
 
 
 def _said_at_source(copy: Registration) -> Original | None:
-    """Ids repeat between datacenters, and clients keep one instance for each id."""
+    """Return a copy's original data, with its datacenter added to the instance id.
+
+    Ids can repeat between datacenters, and clients keep only one instance for each id.
+    """
     try:
         said = original_of(copy)
     except msgspec.DecodeError:
@@ -158,12 +164,12 @@ def _said_at_source(copy: Registration) -> Original | None:
 
 
 def _seniors(registration: Registration) -> dict[str, str]:
-    """Return the services that had its names first, by these names in lower case."""
+    """Map each lower-cased blocked name to the service that had that name first."""
     return {b.name.lower(): b.senior for b in registration.bars if b.tag == SPELLING}
 
 
 def _without_barred_vips(said: Original, registration: Registration) -> Original:
-    """Clients sort instances by their VIP addresses, so a barred one must not show."""
+    """Remove blocked VIP addresses, because clients group instances by them."""
     if not registration.bars:
         return said
     return said.without_vips(_seniors(registration).keys() - {said.app.lower()})

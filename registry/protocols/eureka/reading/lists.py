@@ -1,6 +1,6 @@
-"""Which instances a list or a delta has, and in what order. Pure.
+"""Selects and orders the instances of a list or a delta. No I/O.
 
-Each function is a generator that yields wherever other tasks may get their turn.
+Each function is a generator that yields wherever other tasks may run.
 """
 
 from collections import Counter
@@ -39,11 +39,12 @@ Application = tuple[str, list[Run]]
 
 @dataclass(frozen=True, slots=True)
 class ApplicationList:
-    """An answer before it is rendered."""
+    """A response before it is rendered."""
 
     version: int
     hashcode: str
-    # Each is put together when it is rendered, which spares the garbage collector.
+    # Each application is built only when it is rendered, to spare the garbage
+    # collector.
     applications: Iterator[Application]
 
 
@@ -80,14 +81,16 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 
 
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
-    """List each instance that changed lately once, as it is now.
+    """List each recently changed instance once, in its current state.
 
-    If some changes are unknown, it lists all instances. A client can then be wrong only
-    by having more, which the hash shows, and it reads everything.
+    If some changes are unknown, list all instances. A client's copy can then be wrong
+    only by having extra instances. The hash reveals that, and the client fetches the
+    full list.
 
-    The deleted ones come late: a Java client that meets an application that it lacks
-    takes all of its instances, also deleted ones that it has passed. But an instance at
-    a deleted one's address comes after it, for clients that go by the address.
+    Deleted instances come late in each application: when a Java client meets an
+    application that it lacks, it takes all of that application's instances, including
+    deleted ones that it has already passed. But an instance at the address of a deleted
+    instance comes last, for clients that identify instances by address.
     """
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -95,7 +98,7 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     for part in parts((yield from _deleted(state, may_read))):
         gone.update([(entry.names.identity, entry) for entry in part])
         yield
-    # Each with whether it is new to all clients.
+    # Each changed entry, and whether it is new to all clients.
     changed: list[tuple[Mirrored, bool]] = []
     for part in parts(shown):
         for entry in part:
@@ -124,16 +127,17 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 
 
 def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
-    """Delete all instances of each application that changed, and add the present ones.
+    """Delete all instances of each changed application, then add the current ones.
 
-    This is for eureka-js-client 4.5. It ignores the hash and never reads everything
-    again, knows instances by address, and keeps a MODIFIED one that is DOWN. And it
-    modifies or deletes the first instance of an application instead of the one that it
-    found. So all lists are sorted by address, which makes that one the first.
+    This works around eureka-js-client 4.5. That client ignores the hash and never
+    fetches the full list again. It identifies instances by address, and keeps a
+    MODIFIED instance that is DOWN. It also modifies or deletes the first instance of an
+    application instead of the one that it found. So all lists are sorted by address,
+    which makes the intended instance the first.
 
-    Of several instances at one address it adds the first that is UP. Its lists by VIP
-    address mix applications, so a deletion may hit an instance of another application
-    at that address. Such instances are added again.
+    Of several instances at one address, the client adds the first that is UP. Its lists
+    by VIP address mix applications, so a deletion may hit an instance of another
+    application at that address. Such instances are added again.
     """
     shown, hidden = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -162,15 +166,15 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 
 
 def parts[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
-    """Return the items in parts, of which the slowest is rendered in 3 ms."""
+    """Split the items into parts that each take at most 3 ms to render."""
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 
 
 def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
-    """Rank instances with one identity: clients get only the highest.
+    """Rank instances that have the same identity. Clients get only the highest.
 
-    That is the newest one, unless it is of another datacenter, or came second to a
-    service of another token.
+    The newest wins, unless it is from another datacenter, or a service of another token
+    had its name first.
     """
     registration = entry.sighting.instance.registration
     is_ours = not entry.names.datacenter
@@ -180,9 +184,9 @@ def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
 def _shown(
     entries: list[Mirrored], may_read: MayRead
 ) -> Steps[tuple[list[Mirrored], list[Mirrored]]]:
-    """Return one entry for each identity, and those that these hide.
+    """Return one entry for each identity, and the duplicates that were left out.
 
-    Two APIs can register the same identity. Clients would count it once.
+    Two APIs can register the same identity, but clients would count it only once.
     """
     shown: dict[Identity, Mirrored] = {}
     hidden: list[Mirrored] = []

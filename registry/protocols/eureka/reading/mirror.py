@@ -1,11 +1,12 @@
-"""The catalog as entries, with what was deleted lately.
+"""A mirror of the catalog as Eureka entries, including recently deleted ones.
 
 The mirror is idle until the first read. From then on it sees every state of every
 instance, even a state that lasts for a single entry of the log: a client may have got
 that state from another replica.
 
-It has the stand-ins of the services that are failed over. No id finds them, and they do
-without each application and VIP address under which one of our instances is listed.
+It includes the stand-ins of the services that are failed over. Stand-ins cannot be
+looked up by id, and they lose each application name and VIP address under which a local
+instance is listed.
 """
 
 import asyncio
@@ -44,9 +45,9 @@ from registry.support.names.remote_names import (
 # How long a change stays in the delta, as in Netflix's server.
 DELTA_S = 180.0
 MAX_DELETED = 20_000
-# Changes that wait to be mirrored. With more, the mirror reads the catalog again.
+# If more changes than this are waiting, the mirror rereads the catalog instead.
 MAX_WAITING = 100_000
-# The same for the changes of one log entry, which are all noted in one turn.
+# The same limit for one log entry, whose changes are all queued without a pause.
 MAX_CHANGES_AT_ONCE = 50_000
 # How far back the catalog's history is searched for deleted instances. Its times come
 # from other clocks, so this is well beyond ``DELTA_S``.
@@ -94,14 +95,15 @@ class Mirror(Listener):
         self._max_deleted = max_deleted
         self._is_used = False
         self._entries: dict[InstanceKey, Mirrored] = {}
-        # The entries by term and revision, the oldest first. With a tuple as the key,
-        # the garbage collector would visit all these maps.
+        # The entries by term and then by revision, oldest first. With tuples as keys,
+        # the garbage collector would have to visit all these dicts.
         self._found: dict[Term, dict[int, Mirrored]] = {}
-        # Deleted entries by their names, oldest first. An instance may have new names,
-        # or the same names under a new key: lists go by names, not by keys.
+        # Deleted entries by their names, oldest first. Clients identify instances by
+        # names, not by keys: an instance may get new names, or keep its names under a
+        # new key.
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
-        # By ``_group_of``: how many listed instances have a weight, and which
-        # have none. As in DNS, those without a weight are a reserve.
+        # For each ``_group_of``: how many listed instances have a weight above 0, and
+        # which have weight 0. As in DNS, the instances with weight 0 are a reserve.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
         # How many of our own instances are listed under an application or VIP address.
@@ -111,7 +113,7 @@ class Mirror(Listener):
         # The work that is left, in the order in which it is done.
         self._waiting: deque[tuple[InstanceKey, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
-        # The entries that depend on others which have changed.
+        # The entries to recompute, because entries that they depend on have changed.
         self._due: set[InstanceKey] = set()
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
@@ -144,7 +146,7 @@ class Mirror(Listener):
         return len(found), next(reversed(found), 0)
 
     def size(self, term: Term | None) -> int:
-        """Return how many entries have this term; None: how many there are."""
+        """Return how many entries have this term, or the total if it is None."""
         return len(self._entries if term is None else self._found.get(term, ()))
 
     def find(self, term: Term) -> list[Mirrored]:
@@ -152,7 +154,7 @@ class Mirror(Listener):
         return list(self._found.get(term, {}).values())
 
     def services(self, term: Term, may_read: Callable[[str], bool]) -> set[str]:
-        """Return the services that a client gets among the first entries of a term."""
+        """Return the services of a term's first 20 entries that a client may see."""
         first = islice(self._found.get(term, {}).values(), 20)
         return {e.names.service for e in first if e.names.is_shown_to(may_read)}
 
@@ -179,7 +181,7 @@ class Mirror(Listener):
             self._work(self._lane.grace())
 
     def restored(self) -> None:
-        """Read the whole catalog again. What happened in between is unknown."""
+        """Reread the whole catalog. The changes since the last state are unknown."""
         if self._is_used:
             self._known_since_s = self._clock.now_s()
             self._version = self._catalog.instances.removal_index
@@ -189,7 +191,10 @@ class Mirror(Listener):
             self._work(self._lane.grace())
 
     async def run(self) -> None:
-        """Do the work that is too much for one turn of the loop, until cancelled."""
+        """Do the work that did not fit into the listener's call.
+
+        Runs until cancelled.
+        """
         while True:
             await self._has_work.wait()
             await self._lane.pause()
@@ -239,10 +244,13 @@ class Mirror(Listener):
         yield from self._recall_deletions()
 
     def _recall_deletions(self) -> Iterator[None]:
-        """Only eureka-js-client needs these: it never reads everything again."""
+        """Restore recent deletions from the catalog's history.
+
+        Only eureka-js-client needs them, because it never fetches the full list again.
+        """
         catalog, after_ms = self._catalog, self._clock.wall_ms() - RECALLED_MS
         failed_over = set(catalog.failovers.entries)
-        # Our own services come first, as their history tells of their failovers.
+        # Local services come first, because their history records their failovers.
         for name in sorted(catalog.history.names(), key=is_remote):
             if is_remote(name) and plain_name(name) not in failed_over:
                 continue
@@ -259,7 +267,10 @@ class Mirror(Listener):
                 yield
 
     def _recall(self, instance: Instance) -> None:
-        """Note a deletion. A copy counts as the stand-in that it may have been."""
+        """Record a deletion.
+
+        A copy is recorded as a stand-in, as it may have been one.
+        """
         names = (entry := entry_of(Sighting(instance), -inf)).names
         if is_remote(names.service):
             service = plain_name(names.service)
@@ -268,7 +279,7 @@ class Mirror(Listener):
         self._delete(entry)
 
     def _changed_s(self, sighting: Sighting | None) -> float:
-        """Guess when an instance changed, by another clock. No client depends on it."""
+        """Estimate when an instance changed, from wall time. An error is harmless."""
         age_ms = self._clock.wall_ms() - sighting.changed_ms if sighting else 0
         return self._clock.now_s() - max(0, age_ms) / 1000
 
@@ -350,7 +361,7 @@ class Mirror(Listener):
                 self._due.update(self._stand_ins.get(term, ()))
 
     def _admit_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
-        """Take the names from a new entry under which our own instances are listed."""
+        """Strip a new stand-in of the names under which local instances are listed."""
         names, served = entry.names, self._served
         for term in _called_terms(names):
             self._stand_ins.setdefault(term, set()).add(key)
@@ -361,7 +372,8 @@ class Mirror(Listener):
 
         app, instance_id = names.identity
         if term_of(By.APP, app) in served:
-            # It needs an application, or the callers of its other names would lose it.
+            # Rename the application instead, so that callers can still find the
+            # stand-in by its other names.
             app = remote_name(app, names.datacenter).upper()
         entry.names = replace(
             names,
@@ -377,7 +389,7 @@ class Mirror(Listener):
                 del self._stand_ins[term]
 
     def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
-        """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
+        """Add (1) or remove (-1) an entry in the weighted counts or the reserves."""
         service = _group_of(entry.sighting)
         if _is_reserve(entry.sighting):
             reserves = self._reserves.setdefault(service, set())
@@ -393,7 +405,7 @@ class Mirror(Listener):
         deleted, now_s = self._deleted, self._clock.now_s()
         deleted[entry.names] = replace(entry, changed_s=now_s)
         deleted.move_to_end(entry.names)
-        # Up to two old entries go for each new one, so that no turn takes long.
+        # Expire at most two old entries per new one, to keep each call short.
         for _ in range(2):
             oldest = next(iter(deleted.values()))
             if len(deleted) > self._max_deleted or oldest.changed_s < now_s - DELTA_S:
@@ -404,7 +416,7 @@ class Mirror(Listener):
 class RemoteMirror(Mirror):
     """Follows the services of other datacenters, for clients that ask for regions.
 
-    It is a mirror of its own, so that their changes cost the other clients nothing.
+    It is a separate mirror, so that remote changes cost the other clients nothing.
     """
 
     def _follows(self, key: InstanceKey) -> bool:
@@ -414,11 +426,11 @@ class RemoteMirror(Mirror):
         return self._remote_keys()
 
     def _recall_deletions(self) -> Iterator[None]:
-        return iter(())  # eureka-js-client knows no regions.
+        return iter(())  # eureka-js-client does not support regions.
 
 
 def term_of(by: By, text: str) -> Term:
-    """Return what to look up. Letter case does not count."""
+    """Return the lookup key for a name, ignoring letter case."""
     return f"{by}:{text.upper()}"
 
 
@@ -435,7 +447,7 @@ def _called_terms(names: Names) -> set[Term]:
 
 
 def _group_of(sighting: Sighting) -> str:
-    """Return what is equal for the instances that share the calls for a name."""
+    """Return a key that groups the instances that share the calls for a name."""
     registration = sighting.instance.registration
     is_barred = registration.bars and barred_by(registration)
     return f"barred {registration.name}" if is_barred else registration.name.lower()

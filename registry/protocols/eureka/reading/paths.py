@@ -28,15 +28,15 @@ from registry.state.catalog.records import instance_key
 from registry.support.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
-# Without a leader, deltas end after this time. It is the clients' default for polling,
-# so they have the last change by then.
+# Without a leader, deltas are refused after this time. It is the clients' default
+# polling interval, so by then they have fetched the last change.
 DELTAS_WITHOUT_LEADER_S = 30.0
 
 Handler = Callable[[Request], Awaitable[Reply]]
 
 
 class Reads:
-    """The handlers that read. They answer only while ``run`` runs."""
+    """The handlers of reads. They respond only while ``run`` is running."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -59,7 +59,8 @@ class Reads:
             "/vips/{vip}": partial(self._some, By.VIP, "vip"),
             "/svips/{vip}": partial(self._some, By.SECURE_VIP, "vip"),
         }
-        # Lists are cached, and no client works without them: none is refused.
+        # Lists are cached and no client works without them, so they are not refused
+        # under load.
         return [
             Route("GET", path, partial(self._read, handler), KNOWN, Priority.WATCH)
             for path, handler in handlers.items()
@@ -77,7 +78,8 @@ class Reads:
     async def id_behind(self, request: Request, app: str, alias: str) -> str | None:
         """Return the id of the only instance that a write with this alias can mean.
 
-        Of several at one address it is the newest, as the others are its earlier runs.
+        If several instances at one address match, return the newest. The others are its
+        earlier runs.
         """
         try:
             async with asyncio.timeout(self._context.config.request_deadline_seconds):
@@ -120,7 +122,8 @@ class Reads:
         refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = replace(_query(request), regions=_regions(request))
-        # Only eureka-js-client asks like this. Its delta is right for others, too.
+        # Only eureka-js-client asks for JSON without a User-Agent. Its kind of delta is
+        # also correct for other clients.
         is_js = query.form is JSON and "User-Agent" not in request.headers
         select = lists.replacing_delta if is_js else lists.delta
         return await self._list(replace(query, select=select, is_delta=True))

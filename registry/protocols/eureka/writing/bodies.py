@@ -1,4 +1,4 @@
-"""Reads the body of a registration, whatever its content type says. Pure.
+"""Reads the body of a registration, whatever its content type says. No I/O.
 
 XML is read into the form that Eureka gives it in JSON:
 ``<port enabled="true">80</port>`` becomes ``{"@enabled": "true", "$": "80"}``.
@@ -66,7 +66,8 @@ class _XmlReader:
     """Reads one body. It refuses a DTD, so no entity can be expanded or fetched."""
 
     def __init__(self) -> None:
-        # The fields and the pieces of text of each open element, below the document.
+        # A stack with the fields and text chunks of the document and of each open
+        # element.
         self._open: list[tuple[Fields, list[str]]] = [({}, [])]
         self._elements = 0
 
@@ -85,7 +86,7 @@ class _XmlReader:
         except (LookupError, ValueError) as error:
             cause = "the encoding that the XML declares is not supported: use UTF-8"
             raise MalformedRequest(cause) from error
-        # XStream also takes the name of Java's class for the root.
+        # Ignore the root's name, because XStream also accepts a Java class name there.
         (root,) = self._open[0][0].values()
         return {"instance": root}
 
@@ -110,7 +111,7 @@ class _XmlReader:
         fields, pieces = self._open.pop()
         text = "".join(pieces)
         if text.strip():
-            fields.pop("@class", None)  # The type of a text means nothing.
+            fields.pop("@class", None)  # The class of a text element is irrelevant.
         if fields and text.strip():
             fields["$"] = text
         self._open[-1][0][_ESCAPE.sub(_unescaped, name)] = fields or text

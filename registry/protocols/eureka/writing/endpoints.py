@@ -1,4 +1,4 @@
-"""The handlers of Eureka's writes: each parses, calls the writer and answers."""
+"""The handlers of Eureka's writes: each parses, calls the writer and responds."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -27,12 +27,12 @@ from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
 from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
-# Clients repeat these in their queries. Where no handler reads one, it means nothing to
-# Netflix's server either, unless it comes from a peer.
+# Clients send these options routinely. Where our handlers ignore one, so does Netflix's
+# server, unless the request comes from a peer.
 _REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
-# A replica that has committed a heartbeat of this age is not partitioned.
+# A replica that has committed a heartbeat this recently is not partitioned.
 _FRESH_S = 0.1
-# Looking up a member of an enum takes long.
+# Module-level aliases, because looking up an enum member is slow.
 _DOWN, _REGISTER = EurekaStatus.DOWN, Right.REGISTER
 
 # Takes an application and an alias, and returns the id of that instance.
@@ -103,7 +103,7 @@ class Writes:
                     wanted, deadline_s=context.deadline_s(), sender=sender
                 )
             except UnknownServiceId:
-                pass  # This replica was behind. A writer finds out more.
+                pass  # This replica was behind. Fall back to the slow path below.
             else:
                 self._renewed_s, lease = now_s, context.catalog.lease(wanted)
                 if lease is None or lease.expired or lease.registration is not found:
@@ -146,7 +146,7 @@ class Writes:
         self, request: Request, write: Callable[[Writer], Awaitable[None]]
     ) -> Reply:
         """Write to the instance that the path names by its id, or else by its alias."""
-        # The id of a registration loses its spaces, too.
+        # Strip spaces, as registration does with the id.
         named = request.match_info["instance_id"].strip()
         try:
             await write(self._writer(request, named))
@@ -172,7 +172,8 @@ class Writes:
         Spring abandons a heartbeat that outlasts its interval, and keeps this replica.
         """
         context = self._context
-        if not context.registrar.is_holding():  # This spares a costly look at the view.
+        # Check this first, because the view is costly.
+        if not context.registrar.is_holding():
             longest_s = context.config.request_deadline_seconds
             refuse_if_cut_off(context.discovery, longest_s)
 

@@ -1,8 +1,9 @@
-"""Reads what a client says of its instance. Pure; raises InvalidField.
+"""Parses the instance that a Eureka client sends. No I/O. Raises InvalidField.
 
-Null and an empty text mean absent. Numbers and booleans may be texts, and the reverse.
-A warning names each value that is ignored or changed, except those that Eureka's server
-always sets itself: clients send back everything that they have read.
+Null and an empty string mean absent. Numbers and booleans may be sent as strings, and
+the reverse. A warning names each value that is ignored or changed, except the values
+that Eureka's server always sets itself: clients send back everything that they have
+read.
 """
 
 import re
@@ -59,7 +60,7 @@ class SentInstance:
     metadata: Mapping[str, str]
     # The TTL of the registration.
     lease_s: float
-    # This counts only if the instance has no override yet.
+    # Used only if the instance has no override yet.
     override: EurekaStatus | None = None
 
 
@@ -96,7 +97,7 @@ class _Object:
         self._warn(f"{self._prefix}{key} {what}")
 
     def finish(self, *ignored: str) -> None:
-        """Warn of the fields that nobody has asked for."""
+        """Warn about the fields that were never read, except ``ignored``."""
         known = self._known.union(map(str.lower, ignored))
         unknown = [
             self._prefix + key
@@ -124,7 +125,7 @@ class _Object:
             return ""
 
     def integer(self, key: str, default: int) -> int:
-        """Return one of Java's integers. Another value is not refused."""
+        """Return a 32-bit integer. An invalid value gives a warning and the default."""
         value = self.get(key)
         found = default if value is None else _java_integer(value)
         if found is None:
@@ -147,7 +148,7 @@ class _Object:
         return self.free_text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH)
 
     def status(self, key: str, default: EurekaStatus) -> EurekaStatus:
-        """As in Eureka, a word that is no status means UNKNOWN."""
+        """Read a status. As in Eureka, an invalid word means UNKNOWN."""
         try:
             return status_of(self.text(key) or default, key)
         except InvalidField as error:
@@ -155,7 +156,7 @@ class _Object:
             return EurekaStatus.UNKNOWN
 
     def seconds(self, key: str) -> int | None:
-        """As in Eureka, a value that is no positive number counts as absent."""
+        """Read whole seconds. As in Eureka, only a positive number counts."""
         value = self.get(key)
         found = 0.0 if value is None else scalars.seconds(value)
         if found is None:
@@ -206,7 +207,7 @@ def sent_instance(
 
 
 def warn_of_unknown(kind: str, names: Iterable[str], warn: Warn) -> None:
-    """Name unknown fields or options, if there are any, in one warning."""
+    """Warn once about all the unknown fields or options, if there are any."""
     if listed := ", ".join(map(shown, names)):
         warn(f"unknown {kind} are ignored: {listed}")
 
@@ -221,7 +222,7 @@ def status_of(word: str, field: str) -> EurekaStatus:
 
 def timestamp_ms(value: object, warn: Warn) -> int:
     """Read ``lastDirtyTimestamp``. An invalid value counts as 0, and is not refused."""
-    if type(value) is str and _PLAIN_TIME(value):  # As in nearly every heartbeat.
+    if type(value) is str and _PLAIN_TIME(value):  # Fast path for heartbeats.
         return int(value)
     found = 0 if _is_absent(value) else scalars.whole_number(value)
     if found is not None and 0 <= found <= _MAX_JAVA_LONG:
@@ -245,7 +246,8 @@ def _lease(sent: _Object) -> _Lease:
     """
     duration_s = sent.seconds("durationInSecs") or DEFAULT_LEASE_S
     said_s = sent.seconds("renewalIntervalInSecs")
-    # A client that names only a short duration does not renew at the default interval.
+    # If a client sends only a short duration, it cannot be renewing at the default
+    # interval.
     interval_s = said_s or min(duration_s, DEFAULT_RENEWAL_INTERVAL_S)
     ttl_s = float(min(max(duration_s, 2 * interval_s), limits.MAX_TTL_SECONDS))
     lasts = f"the lease lasts {ttl_s:.0f} s"
@@ -327,7 +329,7 @@ def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
 
 
 def has_springs_id(sent: SentInstance) -> bool:
-    """True if an instance has its id from the metadata. 0.2.0 knows it by its alias."""
+    """True if the id is from the metadata. Version 0.2.0 uses the alias as the id."""
     said = sent.original
     springs = springs_id(said.host_name, sent.metadata)
     return bool(said.alias) and said.instance_id == springs
@@ -343,7 +345,7 @@ def under_released_id(sent: SentInstance) -> SentInstance:
 
 
 def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
-    """Return its name and its metadata. Its class follows from the name."""
+    """Return the data center's name and metadata. The name determines its class."""
     is_implied = center.get("@class") == _AMAZONS_CLASS and not center.text("name")
     word = "Amazon" if is_implied else center.required("name")
     metadata = center.texts("metadata")
@@ -384,7 +386,8 @@ def _ports(sent: _Object, warn: Warn) -> tuple[tuple[int, bool], tuple[int, bool
         secure = DEFAULT_SECURE_PORT
         sent.warn("securePort", f"is enabled, but 0: {secure} is used")
     if port and not has_port and not is_secure:
-        port = 0  # It becomes the port of the registration.
+        # Otherwise this invalid value would become the port of the registration.
+        port = 0
         sent.warn("port", f"must be from 0 to {limits.MAX_PORT}: 0 is used")
     return (port, is_enabled), (secure, is_secure)
 
@@ -431,6 +434,7 @@ def _mapping(value: object, field: str, warn: Warn = ignore) -> Fields:
     if value is None or value == []:  # PHP writes an empty map like this.
         return {}
     if isinstance(value, str) and field in ("metadata", "leaseInfo"):
-        warn(f"{field} is ignored: it must be an object")  # As by Eureka, in XML.
+        # Eureka also ignores such a string in XML.
+        warn(f"{field} is ignored: it must be an object")
         return {}
     raise invalid(field, f"must be an object, not {kind_of(value)}")

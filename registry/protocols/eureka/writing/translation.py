@@ -1,8 +1,8 @@
-"""The registration that an instance of Eureka becomes. Pure; raises InvalidField.
+"""Translates a Eureka instance into a registration. No I/O. Raises InvalidField.
 
 A status other than UP becomes a reported check without a TTL, which fails from the
-start. So the command that registers the instance also keeps it off the lists, whatever
-a probe finds. Readers see the instance as starting until a failure is reported.
+start. So the command that registers the instance also keeps it unlisted, whatever a
+probe finds. Readers see the instance as starting until a failure is reported.
 """
 
 from collections.abc import Mapping
@@ -39,10 +39,11 @@ from registry.wire.fields import FLAG, invalid
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"
 PROBE_ID = "healthCheckUrl"
-# With "false" here it neither ends other services at its address, nor is ended by them.
+# With "false" under this key, an instance shares its address: it neither replaces other
+# services there, nor is replaced by them.
 EXCLUSIVE_KEY = "registry.exclusive"
 _CONSULS_KEY = "registry-exclusive"
-# The other keys of ours have a dot here, so people will write this one with a dot, too.
+# Our other Eureka keys contain a dot, so people will also misspell this key with a dot.
 _DOTTED_EXPECT = EXPECT.replace("-", ".")
 DEFAULT_WEIGHT = 1
 _URL_FIELDS = [name for name in Original.__struct_fields__ if name.endswith("_url")]
@@ -80,7 +81,7 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
 
 
 def with_urls_of(former: Registration, said: Original) -> Original:
-    """Return an instance with the stored URLs in place of those that a list has hidden.
+    """Return ``said`` with its redacted URLs replaced by the stored ones.
 
     The host must be the same, because it is what localhost means in a URL.
     """
@@ -105,7 +106,7 @@ def status_checks(status: EurekaStatus) -> tuple[NamedCheck, ...]:
 def _split(
     metadata: Mapping[str, str], warn: Warn
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the metadata within our limits, and the rest. Eureka has no limits."""
+    """Split metadata into what fits our limits and the rest. Eureka has no limits."""
     try:
         return by_our_rule("metadata", dict(metadata), "metadata", warn), {}
     except InvalidField as error:

@@ -1,13 +1,14 @@
 """Carries out one write of a Eureka client with our own use cases.
 
-This replica may be behind. So it catches up before it answers 404 or ends anything, and
-a registration is written only if what it replaces is still there (compare-and-set).
-A look-up finds only what the client's token may register.
+This replica may be behind. So it catches up before it responds with 404 or deregisters
+anything, and a registration is written only if what it replaces is still there
+(compare-and-set). A lookup finds only what the client's token may register.
 
-A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka ignores
-an older stamp for good, which freezes an instance whose clock has jumped back. Here an
-older stamp counts as a late request only just after a registration. Otherwise the stamp
-is accepted, and a heartbeat with any other stamp makes the client register again.
+A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka always
+ignores an older timestamp, which freezes an instance whose clock has jumped back. Here,
+an older timestamp is treated as a delayed request only shortly after a registration.
+Otherwise it is accepted, and a heartbeat with any other timestamp makes the client
+register again.
 """
 
 from collections.abc import Callable, Mapping
@@ -56,12 +57,12 @@ from registry.wire.fields import invalid
 
 # For this long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0
-# Looking up a member of an enum takes long.
+# A module-level alias, because looking up an enum member is slow.
 _UP = EurekaStatus.UP
 
 
 def unchanged(catalog: Catalog, wanted: str, dirty_ms: int) -> Registration | None:
-    """Return the registration of an instance that is UP, with this very stamp.
+    """Return the registration of an instance that is UP, with exactly this timestamp.
 
     Nearly every heartbeat is for such an instance, and needs no ``Writer``.
     """
@@ -85,13 +86,13 @@ class Writer(BaseWriter):
         super().__init__(context, rights, warn)
         self._identity = app.upper(), instance_id
         self.wanted = stored.service_id_of(app, instance_id)
-        # Chosen again whenever this replica has caught up, and for each attempt.
+        # Recomputed whenever this replica has caught up, and for each attempt.
         self._service_id = self._our_id()
 
     # Requests from the instance's own client
 
     async def with_secrets(self, sent: SentInstance) -> SentInstance:
-        """Return an instance that was read from a list, with its stored URLs."""
+        """Restore the redacted URLs of an instance that was copied from a list."""
         said = sent.original
         self.rights.permit(*stored.names_of(said))
         await self.catch_up()
@@ -117,7 +118,8 @@ class Writer(BaseWriter):
     ) -> Registration | None:
         """Return the registration that 0.2.0 has stored under what is now the alias.
 
-        It must end, or heartbeats to the alias would keep it alive, not the new one.
+        It must be deregistered. Otherwise, heartbeats to the alias would renew the old
+        registration instead of the new one.
         """
         if not has_springs_id(sent):
             return None
@@ -177,8 +179,8 @@ class Writer(BaseWriter):
     ) -> None:
         """Renew the lease. Raises UnknownServiceId if the client must register.
 
-        It revives an instance that lost its address to another service. If the client
-        registered again instead, it would end that service in turn.
+        A renewal revives an instance that lost its address to another service. If the
+        client registered again instead, it would end that service in turn.
         """
         replaced = None
         if self._living() is None:
@@ -205,7 +207,9 @@ class Writer(BaseWriter):
         # This replica has applied the renewal, and so everything before it.
         if not self._is_current(last_dirty_ms, says_down):
             if sender.waited_s and self._living() is None:
-                return  # It was cancelled during the wait. A 404 would bring it back.
+                # The instance was cancelled during the wait. After a 404 it would
+                # register again.
+                return
             raise UnknownServiceId(
                 "the registry has another version of this instance: register again"
             )
@@ -230,14 +234,14 @@ class Writer(BaseWriter):
         )
 
     def _is_late(self, dirty_ms: int, living: Registration) -> bool:
-        # Another replica's clock has given this time, and may be ahead.
+        # This time comes from another replica's clock, which may be ahead.
         age_ms = abs(self.context.clock.wall_ms() - living.registered_at_ms)
         if not dirty_ms or age_ms >= LATE_WITHIN_S * 1000:
             return False
         original = stored.original_of(living)
         return original is not None and dirty_ms < original.last_dirty_ms
 
-    # Requests from any client with the right to register
+    # Requests from any client with the permission to register
 
     async def cancel(self) -> None:
         """End the registration, even if another API has made it."""
@@ -302,7 +306,7 @@ class Writer(BaseWriter):
             if original is None:
                 rule = "cannot be set here: another API has registered this instance"
                 raise invalid(field, rule)
-            if self._living() is None:  # Only its client may revive it.
+            if self._living() is None:  # Only the instance's own client may revive it.
                 raise self._unknown()
             sent = _as_sent(before, original)
             if (changed := change(sent)) != sent:
@@ -312,7 +316,7 @@ class Writer(BaseWriter):
 
         await repeated(attempt)
 
-    # Look-ups
+    # Lookups
 
     def _found(
         self, look_up: Callable[[str], Registration | None] | None = None
@@ -337,9 +341,10 @@ class Writer(BaseWriter):
         return is_ours and stored.identity_of(registration) == self._identity
 
     def _refuse_if_foreign(self) -> None:
-        """Raise NotPermitted for an instance that exists, in a foreign application.
+        """Raise NotPermitted if the instance exists in an application of another token.
 
-        A client with the right for the application must get 404, and register again.
+        A client with the permission for the application must get a 404 instead, so that
+        it registers again.
         """
         app, instance_id = self._identity
         holders = map(self.catalog.holder, (self.wanted, instance_id))
@@ -369,7 +374,7 @@ class Writer(BaseWriter):
         return stored.override_of(self.catalog.maintenance(service_id))
 
     def _unreported(self, status: EurekaStatus) -> str:
-        """Return the id of the check that should show as failed, but does not yet."""
+        """Return the id of the status check if its failure is not reported yet."""
         if status in (EurekaStatus.UP, EurekaStatus.STARTING):
             return ""
         (check,) = status_checks(status)

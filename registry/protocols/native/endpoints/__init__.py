@@ -17,7 +17,7 @@ from registry.protocols.native.messages import parameters
 from registry.protocols.native.problems import Problems
 from registry.wire.fields import Schema, Table
 
-# The name of the policy's schema, which is both a body and an answer.
+# The name of the policy's schema, which is both a request body and a response.
 POLICY = "Policy"
 # A type, or several possible ones. A string is a content type, or POLICY.
 Content = type | GenericAlias | str | tuple[type, ...]
@@ -38,7 +38,7 @@ class Endpoint:
     rule: Rule
     # The queue in which its requests wait under overload.
     priority: Priority = Priority.FIRST
-    # True if plain requests need no aiohttp. The answer must not be a stream.
+    # True if simple requests may bypass aiohttp. The response must not be a stream.
     is_fast: bool = False
     # False for a GET whose HEAD would use up a pick, or never end.
     allows_head: bool = True
@@ -50,11 +50,11 @@ class Endpoint:
     example: Mapping[str, object] = field(default_factory=dict)
     answer: Content
     status: int = 200
-    # Headers that only this answer has.
+    # Headers that only this response has.
     headers: tuple[str, ...] = ()
-    # Answers with an error status that are not problem documents.
+    # Responses with an error status that are not problem documents.
     others: Mapping[int, type] = field(default_factory=dict)
-    # Errors, besides those of every path.
+    # The errors that this route can return, besides those common to all routes.
     refused: Problems = ()
     # If set, the document lists the route after this operation, not with its own group.
     after: str = ""

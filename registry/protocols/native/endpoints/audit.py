@@ -29,7 +29,8 @@ from registry.wire.versions import is_before_0_5
 
 TOPIC = "audit"
 ASK_WITHIN_S = 2.0
-# One member's records. With its coverage, they fit into an answer of ``AllMembers``.
+# The size limit for one member's records, so that they and their coverage fit into a
+# response of ``AllMembers``.
 MAX_PART_BYTES = 250 * 1024
 
 
@@ -47,7 +48,7 @@ class _Part(msgspec.Struct):
 
 
 class AuditApi(Endpoints):
-    """Answers administrators, and the members that ask for them."""
+    """Serves the audit log to administrators, and to members that collect it."""
 
     subject = "Explaining"
 
@@ -66,7 +67,7 @@ class AuditApi(Endpoints):
         after="GET /history",
     )
     async def merged(self, request: web.Request) -> web.Response:
-        """Needs no leader. Raises InvalidField."""
+        """Merge all members' records. This needs no leader. Raises InvalidField."""
         context, wanted = self._context, _Wanted(**values(options.AUDIT, request.query))
         answers = await context.members.ask(
             TOPIC, encode(wanted), deadline_s=context.clock.now_s() + ASK_WITHIN_S
@@ -118,7 +119,7 @@ def _redacted(kept: Kept, node_id: str) -> AuditRecord:
 
 
 def _cut(coverage: AuditCoverage, at: str) -> None:
-    """Note that the list has no room for a record of this time, nor for older ones."""
+    """Mark the list as truncated: the records from ``at`` backwards are missing."""
     coverage.is_cut = True
     for kind, after in coverage.complete_after.items():
         coverage.complete_after[kind] = max(after, at)

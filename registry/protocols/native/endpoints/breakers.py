@@ -41,7 +41,7 @@ from registry.wire.times import time_of
 
 
 def filtered(request: Request) -> Iterable[str]:
-    """The service in the query; without one: all."""
+    """Return the service in the query, or all services if it names none."""
     name = options.ONE_SERVICE.read(request.query)
     return (name,) if name else listed(request)
 
@@ -142,12 +142,13 @@ def _breaker_of(instance: Instance) -> wire.Breaker:
     )
 
 
-# In these states an operator has set the time limit. In others it limits trial calls.
+# In these states, ``limit_ms`` is an operator's time limit. In other states it limits
+# trial calls.
 _LIMITED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
 def _until(breaker: Breaker) -> str | None:
-    """Return about when this state ends. The leader decides by its own clock."""
+    """Return roughly when this state ends. The leader decides by its own clock."""
     lasts_ms = breaker.limit_ms
     if breaker.state in (BreakerState.OPEN, BreakerState.MONITOR):
         lasts_ms = breaker.open_ms

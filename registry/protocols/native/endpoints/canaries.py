@@ -110,7 +110,7 @@ class CanaryApi(Endpoints):
         )
 
     async def _body(self, request: web.Request) -> bytes:
-        # The answer, and a refusal, tell of the service's versions.
+        # Both the response and a refusal reveal the service's versions.
         permit(request, Right.DISCOVER, own_name(request))
         return await self._context.read_body(request)
 

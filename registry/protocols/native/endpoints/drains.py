@@ -34,7 +34,7 @@ from registry.support.names.remote_names import only_its_link
 from registry.wire.instances import HostWritten, Written
 from registry.wire.locks import Lock
 
-# How many services the answer for a host names.
+# The most services that the response for a host names.
 MAX_NAMED = 100
 
 _DRAIN: Problems = (*problems.WRITE_BY_ID, *problems.BODY, TooManyDrains)
@@ -57,7 +57,6 @@ class DrainingApi(Endpoints):
         refused=_DRAIN,
     )
     async def drain(self, request: web.Request) -> Reply:
-        """The body is optional."""
         service_id = await self._own_id(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
@@ -108,7 +107,7 @@ class DrainingApi(Endpoints):
         refused=_DRAIN,
     )
     async def drain_host(self, request: web.Request) -> web.Response:
-        """All instances that are registered there."""
+        """Drain all instances that are registered on the host."""
         host = parameters.HOST.read(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
@@ -161,9 +160,9 @@ class DrainingApi(Endpoints):
     async def _done(
         self, answer: HostWritten, done: Drained, deadline_s: float
     ) -> web.Response:
-        """Answer with the host's services that have no healthy instance now."""
-        # The drains took effect, so their answer must not fail. If these fields are
-        # missing, the client knows that the replica could not find out.
+        """Respond, naming the host's services that have no healthy instance now."""
+        # The drains took effect, so the response must not be an error. If these fields
+        # are missing, the client knows that the replica could not find out.
         with suppress(NotReplicated, NotCaughtUp, IndexNotReached):
             applied = Consistency(min_index=done.index)
             await self._context.discovery.reach(applied, deadline_s=deadline_s)

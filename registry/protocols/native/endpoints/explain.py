@@ -125,7 +125,6 @@ class ExplainApi(Endpoints):
         refused=(*problems.READ, UnknownServiceId, AmbiguousId),
     )
     async def instance(self, request: web.Request) -> web.Response:
-        """One registration, also after its end."""
         parameters.ANY_ID.read(request)
         headers = await self._reach(request)
         service_id = await self._service_id(request)
@@ -157,7 +156,7 @@ class ExplainApi(Endpoints):
         refused=problems.READ,
     )
     async def registrations(self, request: web.Request) -> web.Response:
-        """Every registration, where other lists have each address once."""
+        """List every registration. Other lists show each address only once."""
         name = parameters.ANY_NAME.read(request)
         wanted = parameters.values(options.REGISTRATIONS, request.query)
         limit = wanted.pop("limit", options.SHOWN_REGISTRATIONS)
@@ -185,7 +184,7 @@ class ExplainApi(Endpoints):
         refused=problems.READ,
     )
     async def history(self, request: web.Request) -> web.Response:
-        """The last changes of one service, newest first."""
+        """List the last changes of one service, newest first."""
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         headers |= datacenters.headers_for(self._context, request, name)
@@ -204,7 +203,7 @@ class ExplainApi(Endpoints):
         refused=problems.READ,
     )
     async def latest(self, request: web.Request) -> web.Response:
-        """The last changes of all services, newest first."""
+        """List the last changes of all services, newest first."""
         limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
         names = options.WATCHED.read(request.query)
         headers = await self._reach(request)
@@ -233,7 +232,7 @@ class ExplainApi(Endpoints):
         refused=(InvalidField,),
     )
     async def refusals(self, request: web.Request) -> web.Response:
-        """The writes that this replica refused, newest first."""
+        """List the writes that this replica refused, newest first."""
         limit = options.REFUSED_LIMIT.read(request.query) or options.SHOWN_REFUSALS
         name = options.REFUSED_NAME.read(request.query) or ""
         latest = self._context.refusals.latest(name, limit)
@@ -258,7 +257,6 @@ class ExplainApi(Endpoints):
         answer=wire.RefusedTokens,
     )
     async def refused_tokens(self, request: web.Request) -> web.Response:
-        """The known tokens that this replica has refused lately."""
         refused, now_s = self._context.refusals.tokens, self._context.clock.now_s()
         return struct_response(refused.recent(now_s, seen_by(request)))
 
@@ -303,7 +301,8 @@ def _living_body(
         # One field is named after the kind that the client sent, which may be any text.
         fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
     if instance.registration.check is None:
-        # Released versions send a check that was not registered near the end.
+        # Released versions put `check` near the end if none was registered. Keep that
+        # order of fields.
         fields |= {name: fields.pop(name) for name in ("check", "drain")}
     return orjson.dumps(fields)
 

@@ -1,4 +1,4 @@
-"""`GET /export`: what links of other datacenters read. They do not count as callers."""
+"""`GET /export`, which other datacenters' links read. Links do not count as callers."""
 
 import asyncio
 from typing import cast
@@ -19,8 +19,8 @@ from registry.protocols.native.messages import export
 from registry.protocols.native.rules import READ_SOME
 from registry.wire.syncs import Export, ExportedAddress
 
-# After a change that the reader does not get, it looks again so much later. Otherwise
-# each write would cost something for each link.
+# A waiting link checks for changes at most this often. Otherwise every write would cost
+# work for every link, even for services that the link does not get.
 LOOK_AGAIN_S = 0.05
 
 
@@ -73,7 +73,7 @@ class ExportApi(Endpoints):
         return json_response(msgspec.json.encode(answer), headers)
 
     async def _is_rewound(self, cursor: Cursor | None) -> bool:
-        """Catch up with a cursor. True if the cluster has never got so far."""
+        """Catch up with a cursor. True if the cluster has never reached it."""
         context = self._context
         await self._demand_current()
         if cursor is None or cursor.cluster_id != context.discovery.cluster_id():
@@ -85,7 +85,7 @@ class ExportApi(Endpoints):
         return False
 
     async def _demand_current(self) -> None:
-        """An old list would pass for a current one in the other datacenter."""
+        """Raise NoLeader if this replica is stale, as the link could not tell."""
         if (age_ms := (await self._context.reach()).age_ms) is not None:
             raise NoLeader(
                 f"this replica may be {age_ms / 1000:.0f} s behind its leader, or has"
@@ -98,7 +98,8 @@ class ExportApi(Endpoints):
         await self._demand_current()
         grant = judged_grant(request)
         scope = Scope(wanted, grant.patterns(Right.DISCOVER) if grant else (EVERY,))
-        if grant and not scope.permitted:  # An empty list would end all copies.
+        # An empty list would remove all the link's copies.
+        if grant and not scope.permitted:
             raise NotPermitted(
                 f"the client {grant.name!r} may not discover any service: it needs"
                 f" discover {home_of(grant)}"
@@ -107,7 +108,7 @@ class ExportApi(Endpoints):
         return await self._export.page(cluster_id, scope, cursor), scope
 
     async def _change(self, index: int, until_s: float) -> bool:
-        """Wait for a change of any service. Return False if no time is left then."""
+        """Wait for a change of any service. Return False once the time is up."""
         context = self._context
         await asyncio.sleep(LOOK_AGAIN_S)
         has_changed = await context.watch.wait(None, index, deadline_s=until_s)

@@ -1,4 +1,4 @@
-"""`/keys` and `/sessions`: what the console and the doctor show of keys. No values.
+"""`/keys` and `/sessions`: lists for the console and the doctor, without values.
 
 Programs read and write keys through Consul's API. These lists are for people, who also
 need them while there is no leader. So they take no barrier unless the client asks.
@@ -29,10 +29,10 @@ from registry.wire.times import time_of
 
 # The default limit of a page.
 SHOWN = 100
-# An answer names at most so many keys of each session.
+# A response names at most this many keys of each session.
 MAX_NAMED_KEYS = 10
 
-# The handlers keep to the keys of the client's token.
+# The handlers restrict the results to the keys that the client's token may read.
 READ_SOME_KEYS = Rule(Right.READ_KEYS)
 
 
@@ -101,7 +101,10 @@ class KeysApi(Endpoints):
         refused=problems.READ,
     )
     async def sessions(self, request: web.Request) -> web.Response:
-        """List the sessions, oldest first. As in Consul, each reader of keys may."""
+        """List the sessions, oldest first.
+
+        As in Consul, any reader of keys sees all.
+        """
         context, query = self._context, request.query
         after = int(options.AFTER_SESSION.read(query) or 0)
         limit = options.LIMIT.read(query) or SHOWN

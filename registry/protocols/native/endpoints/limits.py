@@ -19,7 +19,7 @@ from registry.support.wording.visible import visible
 from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
-# How much of a filler a metric's label may show.
+# How much of a filler (the name that uses most of a limit) a metric's label may show.
 MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 
 
@@ -39,7 +39,10 @@ class LimitsApi(Endpoints):
         answer=Limits,
     )
     async def limits(self, request: web.Request) -> web.Response:
-        """The totals of keys and locks have the same readers as in `GET /cluster`."""
+        """Show the limits.
+
+        Key and lock totals need the permissions of `GET /cluster`.
+        """
         hidden: list[str] = []
         if not may(request, Right.DISCOVER, EVERY):
             hidden.append(Limit.LOCKS)
@@ -65,7 +68,10 @@ class LimitsApi(Endpoints):
         }
 
     def _label(self, use: LimitUse) -> str:
-        """Readers of metrics need no permission for keys, and perhaps no token."""
+        """Return a filler's metric label, reduced to what is safe to publish.
+
+        Readers of metrics need no permission for keys, and perhaps no token.
+        """
         config, name = self._context.config, use.filler
         is_public = config.auth.open_metrics and not self._context.gate.is_open
         is_service = use.filler_kind in ("services", "policies")
@@ -75,7 +81,8 @@ class LimitsApi(Endpoints):
         if use.filler_kind == "keys" or (
             use.filler_kind == "sessions" and not is_prefix
         ):
-            # Without its last character, not even a key that ends with `/` is whole.
+            # Drop the last character first, so that even a key that ends with `/` is
+            # never shown in full.
             folders = name[:-1].split("/")[:-1][:MAX_LABEL_FOLDERS]
             name = "/".join((*folders, "*")) if folders else ""
         name = visible(name)
@@ -83,7 +90,7 @@ class LimitsApi(Endpoints):
 
 
 def _sees_filler(request: web.Request, use: LimitUse) -> bool:
-    """A prefix needs the permission for all of its names."""
+    """True if the client may see a filler. For a prefix, it must see all its names."""
     name, sees_all = use.filler, may(request, Right.DISCOVER, EVERY)
     match use.filler_kind:
         case "services" | "policies":

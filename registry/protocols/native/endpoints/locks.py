@@ -1,7 +1,7 @@
 """`/locks`: locks and elections.
 
-A lock needs the right ``lock`` for its name. An election needs ``register`` for its
-service instead. A client that may discover all services sees all locks.
+A lock needs the permission ``lock`` for its name. An election needs ``register`` for
+its service instead. A client that may discover all services sees all locks.
 """
 
 from collections.abc import Iterable
@@ -58,7 +58,10 @@ _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 
 
 def fenced(request: Request) -> Iterable[str]:
-    """All services. A release that lacks its id is told so, and not to be an admin."""
+    """Return all services, after validating the options for breaking a lock.
+
+    So a release that forgot its id gets that error, not one about needing `admin`.
+    """
     locks.fence_to_break(request.query)
     return (EVERY,)
 
@@ -228,7 +231,11 @@ class LocksApi(Endpoints):
         return self._written(context.lock_service.describe(name))
 
     def _shown(self, request: Request, name: str) -> Lock:
-        """Only an election has readers that neither contend nor discover everything."""
+        """Describe a lock, hiding the token name of an election from mere readers.
+
+        Other locks are visible only to contenders and to clients that discover
+        everything.
+        """
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
             return lock
@@ -242,7 +249,7 @@ class LocksApi(Endpoints):
         return any(search in text.lower() for text in texts)
 
     async def _reach(self, request: Request) -> dict[str, str]:
-        """A replica without a leader refuses waiters, so that they ask another one."""
+        """Wait for consistency. Without a leader, refuse waiters so they move on."""
         context, url = self._context, request.rel_url
         wanted, blocking = options.consistency(url), options.blocking_options(url)
         if blocking is not None:
@@ -253,7 +260,7 @@ class LocksApi(Endpoints):
         return read_headers(context.catalog.index, provenance)
 
     def _held(self, request: Request, subject: Subject, position: int) -> Held | None:
-        """Return the wait of a client that knows the change at ``position`` already."""
+        """Return a ``Held`` if the client has seen ``position`` and must wait."""
         blocking = options.blocking_options(request.rel_url)
         if blocking is None or not blocking.index or HAS_WAITED in request:
             return None

@@ -59,7 +59,7 @@ from registry.wire.versions import feature_is_off
 MAX_NAMED = 5
 _WIDER = "was written with a token for more services, and only such a token"
 
-# The handlers keep to the services of the client's token.
+# The handlers restrict each write to the services of the client's token.
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 
 
@@ -132,7 +132,7 @@ class MachinesApi(Endpoints):
         ),
     )
     async def begin_maintenance(self, request: web.Request) -> web.Response:
-        """The body is optional. The machine need not be known yet."""
+        """Begin a maintenance. The machine need not be known yet."""
         body = await self._context.read_explained_body(request)
         reason = signed(request, orders.maintenance(body, partial(warn, request)))
         machine, writer, deadline_s = await self._to_write(request)
@@ -167,7 +167,7 @@ class MachinesApi(Endpoints):
     async def _tell_of_services(
         self, request: web.Request, word: str, covered: Iterable[str]
     ) -> None:
-        """Warn of services that a maintenance has emptied, or could not reach."""
+        """Warn of services that a maintenance has emptied, or does not cover."""
         sees, rights = seen_by(request), Rights(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):
             names = listed(empty, MAX_NAMED)
@@ -200,7 +200,7 @@ class MachinesApi(Endpoints):
         return _written(machine.name, self._context.catalog.index, ended=ended)
 
     def _tell_of_syncs(self, request: web.Request, machine: Machine) -> None:
-        """Warn if copies return to the lists while their sync is not back."""
+        """Warn if copies are listed again while their sync is still not running."""
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         copies = filter(None, (each.registration.copy for each in machine.instances))
         for name in sorted({copy.sync for copy in copies}):
@@ -215,7 +215,6 @@ class MachinesApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, UnknownMachine),
     )
     async def remove(self, request: web.Request) -> web.Response:
-        """Its checks and its maintenance go; its instances stay."""
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
             # The client may read a record that it cannot change.
@@ -248,7 +247,7 @@ class MachinesApi(Endpoints):
         )
 
     async def _find(self, word: str, sees: Sees, *, is_bounded: bool = True) -> Machine:
-        """``is_bounded``: refuse an address that too many machines have."""
+        """Find a machine. With ``is_bounded``, refuse an address that many share."""
         catalog, lane = self._context.catalog, self._context.pacer.lane("machines")
         found = await machines_known_as(
             catalog, word, sees, lane, MAX_AT_AN_ADDRESS + 1
@@ -271,7 +270,7 @@ def _tell_of_staying(
     what: str,
     verb: str,
 ) -> None:
-    """Warn of the records that stay. Raise NotPermitted if none has gone."""
+    """Warn of the records that remain. Raise NotPermitted if none was removed."""
     ids = {record.service_id for record in gone}
     for r in (record.shown.registration for record in seen):
         if r.service_id in ids:

@@ -34,7 +34,7 @@ class MetricsApi(Endpoints):
         "GET /metrics", "Metrics for Prometheus", rule=METRICS, answer="text/plain"
     )
     async def metrics(self, request: web.Request) -> web.Response:
-        """In the Prometheus text format."""
+        """Return the metrics in Prometheus' text format."""
         context, config = self._context, self._context.config
         # `auth.open_metrics` opens neither the list of services nor their metadata.
         may_discover = not config.auth.open_metrics or context.gate.is_open

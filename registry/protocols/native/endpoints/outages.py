@@ -36,10 +36,10 @@ from registry.wire.states import HealthState
 from registry.wire.versions import feature_is_off
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
-# Each open console asks for the failures, and counting them reads the whole catalog. So
-# an answer is used for this time per instance, up to a limit.
+# Each open console polls the failures, and counting them reads the whole catalog. So a
+# response is cached for KEPT_FOR_S per instance in the catalog, up to MAX_KEPT_S.
 KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
-# For how many different rights an answer is kept.
+# For how many different sets of permissions a response is cached.
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
@@ -181,6 +181,6 @@ class OutagesApi(Endpoints):
 
 
 def _rights(request: web.Request) -> Hashable:
-    """Return what is equal for clients that may discover the same services."""
+    """Return a cache key that is equal for clients that discover the same services."""
     grant = judged_grant(request)
     return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))

@@ -1,9 +1,9 @@
 """Lists, reads, sets, previews and undoes policies.
 
-A client can send back what it has read. In addition to the policy, an answer has the
+A client can send back what it has read. In addition to the policy, a response has the
 service's name and the ``position`` at which the policy was set. Sent back, ``position``
 is a condition like ``If-Match``, so no client overwrites a change that it has not seen.
-The other fields that only answers have are ignored.
+The other fields that only responses have are ignored.
 """
 
 from bisect import bisect_right
@@ -80,7 +80,7 @@ from registry.wire.versions import feature_is_off
 
 # The default limit of a page.
 SHOWN = 100
-# Fields that an answer has in addition to the policy.
+# Fields that a response has in addition to the policy.
 _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
 
 
@@ -168,7 +168,6 @@ class PolicyApi(Endpoints):
         ),
     )
     async def put(self, request: web.Request) -> web.Response:
-        """``If-Match`` is optional."""
         name = own_name(request)
         body = await self._context.read_body(request)
         fields = json_object(body)
@@ -206,7 +205,10 @@ class PolicyApi(Endpoints):
         refused=(*problems.SET_POLICY, *problems.BODY, InvalidPolicy),
     )
     async def note_applied(self, request: web.Request) -> web.Response:
-        """Leaves the policy and its ETag as they are, so it is safe to retry."""
+        """Record the route.
+
+        This leaves the policy and its ETag, so retries are safe.
+        """
         context, name = self._context, own_name(request)
         body = await context.read_body(request)
         route = default_route(parsed(json_object(body), name))
@@ -228,13 +230,13 @@ class PolicyApi(Endpoints):
         refused=(*problems.READ, *problems.BODY, InvalidPolicy),
     )
     async def preview(self, request: web.Request) -> web.Response:
-        """Writes nothing, so every reader of the service may ask."""
+        """Preview a policy. This writes nothing, so any reader of the service may."""
         context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
         policy, position = _taken(json_object(await context.read_body(request)), name)
         headers = age_headers(await context.reach(consistency))
         judge_again(request)
-        # The answer says whether these services have instances.
+        # The response reveals whether these services have instances.
         permit(request, Right.DISCOVER, *policy.failover)
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
@@ -267,9 +269,9 @@ class PolicyApi(Endpoints):
         refused=(*problems.SET_POLICY, *problems.BODY, TooManyPolicies, MemoryFull),
     )
     async def undo(self, request: web.Request) -> web.Response:
-        """May be repeated: it names the policy to bring back, not a number of steps."""
+        """Restore a policy. Retries are safe: the body names a policy, not a count."""
         context, name = self._context, own_name(request)
-        permit(request, Right.DISCOVER, name)  # The answer is the history.
+        permit(request, Right.DISCOVER, name)  # The response is the history.
         body = await context.read_body(request)
         to, latest = orders.policy_undo(body, partial(warn, request))
         deadline_s = context.deadline_s()
@@ -292,7 +294,8 @@ class PolicyApi(Endpoints):
             )
             self._warn_of_release(request, name, written)
         except PolicyChanged:
-            # The change may be an earlier try of this request, whose answer was lost.
+            # The change may be an earlier attempt of this request, whose response was
+            # lost.
             if not context.policies.has_restored(name, to):
                 raise
         return self._history(request, name, {})
@@ -336,7 +339,10 @@ class PolicyApi(Endpoints):
         return fast_struct_response(history_of(catalog, name, author), headers)
 
     def _guard_name(self, request: web.Request, name: str) -> None:
-        """A policy makes a name exist for xDS, so it could take a service's calls."""
+        """Refuse a new policy whose name would divert another service's xDS calls.
+
+        A policy is enough to make a name exist for xDS.
+        """
         catalog = self._context.catalog
         if catalog.policies.get(name) is not None:
             return

@@ -1,4 +1,4 @@
-"""What a request that changes a policy says: which one it replaces, and its author."""
+"""Reads the preconditions and the author of a request that changes a policy."""
 
 import re
 from collections.abc import Callable
@@ -83,7 +83,7 @@ def _positions(context: Context, if_match: str) -> set[int]:
 
 
 def etag(cluster_id: str, position: int) -> str:
-    """Return the ETag of one state of one policy; position 0: the default policy.
+    """Return the ETag of one version of a policy. Position 0 is the default policy.
 
     The ETag is strong, since proxies and libraries refuse weak ones in ``If-Match``
     (RFC 9110, 13.1.1).

@@ -1,11 +1,12 @@
 """`GET /sd/prometheus`: the registered instances as targets, for Prometheus' http_sd.
 
-The format: https://prometheus.io/docs/prometheus/latest/http_sd/. The labels are like
-those of Prometheus' discovery by Consul, which its users know. Unhealthy instances are
+The format: https://prometheus.io/docs/prometheus/latest/http_sd/. The labels resemble
+those of Prometheus' Consul discovery, which its users know. Unhealthy instances are
 targets, too, or they would disappear from the graphs when they matter most. After an
-error Prometheus keeps its targets, so an answer has the whole list or is an error.
-Separate instances at one address are a target each, as each has its own labels.
-Stand-ins are no targets: their numbers would count as those of the service here.
+error Prometheus keeps its targets, so a response is either the whole list or an error.
+
+Each separate instance at a shared address is a target, as each has its own labels.
+Stand-ins are not targets: their metrics would be counted as the local service's.
 """
 
 import asyncio
@@ -38,9 +39,9 @@ from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
-# The number of targets in one piece of the answer.
+# The number of targets in one piece of the response.
 PIECE = 100
-# Lists that are built at once, because a long one takes tens of megabytes.
+# How many lists may be built concurrently. A long one takes tens of megabytes.
 MAX_AT_ONCE = 1
 
 _NO_LABEL = re.compile(r"[^a-zA-Z0-9_]")
@@ -72,7 +73,6 @@ class PrometheusApi(Endpoints):
         refused=problems.READ,
     )
     async def targets(self, request: web.Request) -> web.Response:
-        """Takes ``service`` and the filters of lists."""
         names, consistency = options.watched_options(request.rel_url)
         wanted = options.instance_filter(request.rel_url, default_status="all")
         deadline_s = self._context.deadline_s()

@@ -50,9 +50,9 @@ from registry.support.names.remote_names import is_remote
 from registry.wire.leaks import Examples, Purged, PurgePreview
 from registry.wire.states import HealthState
 
-# A request begins no further batch after this time.
+# A request starts no further batch after it has run this long.
 ROUND_S = 1.0
-# A registration is in use for at least so long after a heartbeat.
+# A registration counts as in use for at least this long after a heartbeat.
 IN_USE_MS = 600_000
 # A younger registration may not have sent its first heartbeat yet.
 NEW_MS = 60_000
@@ -60,12 +60,13 @@ MAX_EXAMPLES = 5
 
 _OF_SERVICES = ("services", "policies", "expectations", "drains")
 _GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
-# A part of a name that is one digit, or has two. Words such as `s3` have only one.
+# Matches a part of a name that is a single digit, or contains two digits. It does not
+# match words such as `s3`.
 _NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
 class _Thing(NamedTuple):
-    # The pattern must match ``name``. People see ``label``.
+    # The pattern is matched against ``name``. The preview shows ``label``.
     name: str
     label: str
     position: int
@@ -76,7 +77,7 @@ class _Thing(NamedTuple):
 
 
 class PurgeApi(Endpoints):
-    """Both handlers need the permission that removing a single thing needs."""
+    """Handlers for purges. Both need the permission for removing a single item."""
 
     subject = "Shared limits"
 
@@ -162,7 +163,7 @@ class PurgeApi(Endpoints):
                 permit(request, Right.WRITE_KEYS, wanted.match)
             case "locks" | "machines":
                 permit(request, Right.ADMIN, EVERY)
-            case "sessions":  # Each session is judged by itself.
+            case "sessions":  # Permission is checked for each session separately.
                 grant = judged_grant(request)
                 if grant is not None and not grant.patterns(Right.WRITE_KEYS):
                     permit(request, Right.WRITE_KEYS, EVERY)
@@ -187,9 +188,9 @@ class PurgeApi(Endpoints):
                     yield thing
 
     def _things(self, request: web.Request, kind: str) -> Iterator[_Thing | None]:
-        """Yield all things of a kind; None for one that the client may not remove.
+        """Yield all items of a kind, with None for those the client may not remove.
 
-        Each loop is over a copy, as the caller pauses.
+        Each loop iterates over a copy, because the caller awaits in between.
         """
         context, catalog = self._context, self._context.catalog
         at_ms, services = context.clock.wall_ms(), catalog.instances.services
@@ -268,9 +269,10 @@ class PurgeApi(Endpoints):
                 yield None
 
     def _is_alive(self, lease: Lease, now_ms: int) -> bool:
-        """True if it sends heartbeats, passes a check, or is the copy of a sync.
+        """True if a registration sends heartbeats, passes a check, or is a copy.
 
-        In a service with callers, also if it could not have shown that it is alive.
+        In a service with callers, it also counts as alive if it has had no way to prove
+        it: it has no TTL and no check, or it is very new.
         """
         r = lease.registration
         is_renewed = lease.renewed_at > r.generation and not lease.expired
@@ -283,7 +285,7 @@ class PurgeApi(Endpoints):
         return instance is not None and instance.status is not Status.UNHEALTHY
 
     async def _remove(self, batch: list[_Thing]) -> int:
-        """Also dismiss the services that are down because they are empty now."""
+        """Remove a batch, and dismiss the outages of services that it leaves empty."""
         context, catalog = self._context, self._context.catalog
         removed = await self._propose([thing.removal for thing in batch])
         at_ms, dismissals = context.clock.wall_ms(), []
@@ -299,7 +301,7 @@ class PurgeApi(Endpoints):
         return removed
 
     async def _propose(self, commands: list[Proposable]) -> int:
-        """Return how many have taken effect."""
+        """Propose commands, and return how many have taken effect."""
         deadline_s, done = self._context.deadline_s(), 0
         added = [
             self._groups.add(with_schema(c), lambda: False, deadline_s)

@@ -73,7 +73,8 @@ class RegistrationsApi(Endpoints):
             terms = Terms(registrar.settings, registrar.rules(), may_replace, stored)
             noted, peer = partial(warn, request), request.remote or ""
             wanted = registration.parse(body, noted, peer, terms)
-        elif grant is not None:  # This spares the audit log a second parsing.
+        # Set the subject here, so the audit log need not parse the body again.
+        elif grant is not None:
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:
                 subject["service_id"] = wanted.service_id
@@ -95,7 +96,7 @@ class RegistrationsApi(Endpoints):
             deadline_s=deadline_s,
             may_replace=may_replace,
             rights=rights,
-            # Its client could never learn the id, and would register again.
+            # A disconnected client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             user=partial(user_of, request),
             pod=Rights(request).pod_at(wanted.host) if grant and grant.pod else "",
@@ -122,7 +123,7 @@ class RegistrationsApi(Endpoints):
         return checks_at_address(sent, formers)
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
-        """Return the service that holds an id: the client needs rights for it too."""
+        """Return the service that holds an id. The client needs permission for it."""
         former = (
             None
             if service_id is None
@@ -142,7 +143,6 @@ class RegistrationsApi(Endpoints):
         refused=(*problems.WRITE_BY_ID, *problems.BODY),
     )
     async def heartbeat(self, request: Request) -> Answer:
-        """The body is optional."""
         context = self._context
         sent: Any = request.match_info["service_id"]
         if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always

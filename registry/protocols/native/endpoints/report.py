@@ -1,8 +1,8 @@
 """``POST /report``: the outcomes of a client's calls.
 
-The answer counts the accepted reports and says nothing about breakers. The leader
-judges those a moment later, by the reports of all replicas. Then ``GET /breakers`` and
-``GET /why`` show its verdicts.
+The response counts the accepted reports and says nothing about breakers. The leader
+evaluates the breakers a moment later, using the reports of all replicas. Then ``GET
+/breakers`` and ``GET /why`` show its decisions.
 """
 
 from collections.abc import Sequence
@@ -38,7 +38,7 @@ MAX_BODY_BYTES = 256 * 1024
 MAX_SINGLE_BYTES = 4 * 1024
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 _LF, _CR = b"\n\r"
-# Looking up a member of an enum takes long.
+# A module-level alias, because looking up an enum member is slow.
 _REPORT = Right.REPORT
 
 
@@ -50,7 +50,8 @@ class ReportApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._traffic_of = context.traffic_of
-        # Reports are taken only once the replica has caught up, which is final (I10).
+        # Reports are accepted only once the replica has caught up. It never reverts
+        # (I10).
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
 
@@ -71,7 +72,7 @@ class ReportApi(Endpoints):
         refused=(*problems.BODY, NotCaughtUp),
     )
     async def report(self, request: Request) -> Reply:
-        """Takes all reports of a body, or none if one is invalid.
+        """Accept all reports of a body, or none if one is invalid.
 
         Reports that the client may not send are ignored. Raises NotPermitted if it may
         send none of them.
@@ -131,7 +132,7 @@ class ReportApi(Endpoints):
         refused: set[str] = set()
         checked = calm or report_rules.parsed(found, partial(warn, request))
         lane = context.pacer.lane("reports")
-        # A report with all groups of keys takes as long as five others.
+        # A report with key hashes can take as long to process as five others.
         size = SLICE // 5 if b"key_hash" in body else SLICE
         async for part in lane.slices(checked, size):
             concerned = [taken.service_of(each) for each in part]
@@ -158,11 +159,12 @@ class ReportApi(Endpoints):
 
 
 def _single(line: bytes) -> Report | None:
-    """Return the report if the line is exactly one, and valid: clients send many."""
+    """Return the report if the line is a single valid one. This is a common case."""
     try:
         document = orjson.loads(line)
         if not isinstance(document, dict) or not document.keys() <= report_rules.FIELDS:
-            return None  # Also for other spellings, which may cause warnings.
+            # Other spellings also take the slow path, as they may cause warnings.
+            return None
         return report_rules.report("", document)
     except orjson.JSONDecodeError, InvalidField:
         return None
@@ -176,7 +178,7 @@ _ONE_ACCEPTED = _reported(ReportAnswer(accepted=1))
 
 
 def _is_permitted(request: Request, service: str | None) -> bool:
-    """``service``: see ``Reports.service_of``."""
+    """True if the client may report on ``service``, from ``Reports.service_of``."""
     if service is None:
         return may(request, Right.REPORT, EVERY)
     # An invalid name belongs to no service, so its report will be counted as unknown.

@@ -1,7 +1,7 @@
 """`/route`: picks the instances to call, from this replica's memory.
 
-The same request gets another instance each time. So caches must not store the answers,
-and there is no HEAD.
+The same request gets a different instance each time. So caches must not store the
+responses, and there is no HEAD.
 """
 
 from collections.abc import Sequence
@@ -56,15 +56,17 @@ from registry.wire import routing as wire
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
-# For the rendered plain picks of all services, and what each costs beside its body.
+# The cache size for the rendered plain picks of all services, and the overhead of each
+# pick besides its body.
 MAX_ROTAS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
-# Instances are skipped, or get trial calls, without a change of their service's index.
+# Recheck a cached rotation this often: instances can be skipped, or get trial calls,
+# without a change of their service's index.
 PLAIN_FOR_S = 0.1
 
 
 @dataclass(slots=True)
 class _Rota:
-    """The plain picks of a service at one index. Each is rendered at its first turn."""
+    """A service's round-robin rotation at one index, with lazily rendered replies."""
 
     index: int
     instances: Sequence[Instance]
@@ -138,7 +140,6 @@ class RouteApi(Endpoints):
         refused=(*problems.READ, *problems.BODY),
     )
     async def route_many(self, request: Request) -> web.Response:
-        """Several picks. Each succeeds or fails by itself."""
         body = await self._context.read_body(request)
         wanted = route_options.many(body, partial(warn, request))
         consistency = _consistency(request)
@@ -167,7 +168,10 @@ class RouteApi(Endpoints):
         refused=problems.READ,
     )
     async def trial(self, request: Request) -> web.Response:
-        """For clients that pick from a list. Without a permit the answer is empty."""
+        """Grant a trial call to a client that picks by itself.
+
+        Empty means no permit.
+        """
         name = parameters.ANY_NAME.read(request)
         instances = route_options.ON_TRIAL.read(request.query) or ()
         await self._context.reach()
@@ -180,7 +184,10 @@ class RouteApi(Endpoints):
         return struct_response(answer, NO_STORE)
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
-        """After a failover, the caller is noted for both services, and misses none."""
+        """Pick an instance and record the lookup.
+
+        After a failover, the caller is recorded for both services, and not as a miss.
+        """
         name, way = wanted.name, PICK
         try:
             user = user_of(request) if wanted.lease_ms else ""
@@ -190,7 +197,8 @@ class RouteApi(Endpoints):
                 name = picked.service
         except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
-            # The state judges the routes by itself, and a retry has had an instance.
+            # Record a filtered miss as unmatched. Routes do not count, as the service's
+            # state checks them itself. Nor do retries, which already got an instance.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
                 way += UNMATCHED
             raise
@@ -199,7 +207,7 @@ class RouteApi(Endpoints):
         return picked
 
     def _count_refusal(self, request: Request, name: str) -> None:
-        """Count an error, unless the caller's traffic would be nothing but refusals."""
+        """Count a refused pick as an error, if the caller also reports successes."""
         client = client_of(request)
         if client is not None and self._context.reports.has_successes(name, client):
             self._context.traffic.add(
@@ -207,7 +215,7 @@ class RouteApi(Endpoints):
             )
 
     def _pick_plainly(self, name: str) -> Reply | None:
-        """Return the next instance in turn; None if the picker must decide more."""
+        """Return the next round-robin pick, or None if the full picker is needed."""
         context, rota = self._context, self._rotas.get(name)
         index, now_s = context.discovery.service_index(name), context.clock.now_s()
         if rota is None or rota.index != index or now_s >= rota.until_s:
@@ -230,10 +238,11 @@ class RouteApi(Endpoints):
             body = bytes(memoryview(orjson.dumps(self._document(picked))))
             rota.replies[turn] = Reply(200, (*_headers(index).items(), JSON_TYPE), body)
             rota.size_bytes += len(body) + PICK_BYTES
-            self._rotas.touch(name)  # Otherwise its growth could evict it.
+            self._rotas.touch(name)  # Mark it as used, or its growth could evict it.
             self._rotas.resize(name, rota.size_bytes)
         reply = rota.replies[turn]
-        if rota.instances[turn].registration.datacenter:  # Its link's age changes.
+        # The age of a link changes, so those headers are not cached.
+        if rota.instances[turn].registration.datacenter:
             link = datacenters.link_headers(context, name)
             return Reply(200, (*link.items(), *reply.headers), reply.body)
         return reply
@@ -306,7 +315,7 @@ def _chosen_fields(picked: Picked) -> dict[str, object]:
 
 
 def _fields(instance: Instance) -> dict[str, object]:
-    """Return an instance's fields, without empty ones and those a renewal changes."""
+    """Return an instance's fields, except empty ones and those that renewals change."""
     registration, breaker = instance.registration, instance.breaker
     state = BreakerState.CLOSED if breaker is None else breaker.state
     fields: dict[str, object] = {

@@ -118,7 +118,7 @@ class ServicesApi(Endpoints):
         )
         way = WATCH if blocking and blocking.index else READ
         if way == READ and wanted.status is not HEALTHY.status:
-            way = FOUND + READ  # It asks for the state, not for an instance to call.
+            way = FOUND + READ  # The client wants the state, not an instance to call.
         follows = options.follows_policies(request.headers)
         if (
             follows
@@ -154,7 +154,11 @@ class ServicesApi(Endpoints):
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     async def _asked(self, name: str, wanted: InstanceFilter) -> str:
-        """Return the suffix of a look-up that tells whether a failover misses it."""
+        """Return the suffix for the recorded lookup: its tags, or ``UNMATCHED``.
+
+        A lookup is unmatched if the service is failed over, and no instance fits the
+        filter.
+        """
         catalog = self._context.catalog
         if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:
             # A caller that only prefers its zone asks again without it.
@@ -167,7 +171,7 @@ class ServicesApi(Endpoints):
         return with_tags("", wanted.tags)
 
     def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
-        """Cache a blocking query only if it returns at once."""
+        """True if a read may be cached: its service is known, and it does not block."""
         discovery, watch = self._context.discovery, self._context.watch
         may_wait = asked is not None and not watch.has_changed(name, asked.index)
         return not may_wait and discovery.is_known(name)
@@ -185,7 +189,7 @@ class ServicesApi(Endpoints):
         return Source((name, wanted), version, list_now, listing.body_at)
 
     def _version_of_copies(self, name: str, there: str) -> int | None:
-        """While a link is not current, each answer has another age."""
+        """Return the version, or None while the link is stale and its age changes."""
         catalog = self._context.catalog
         if link_age_ms(catalog, there, self._context.clock.wall_ms()):
             return None
@@ -208,9 +212,9 @@ class ServicesApi(Endpoints):
     async def _held(
         self, request: Request, name: Watched, asked: options.Blocking
     ) -> Held | None:
-        """Return None if a blocking query must be answered.
+        """Return a ``Held`` if a blocking query must wait, or None to respond now.
 
-        Raises what ``Discovery.reach`` and ``Watch.confirm`` do.
+        Raises the errors of ``Discovery.reach`` and ``Watch.confirm``.
         """
         if HAS_WAITED in request:
             return None
@@ -233,7 +237,7 @@ class ServicesApi(Endpoints):
         return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
 
     def _policy_index(self, name: str) -> int:
-        """A new policy raises the index of a service only if it has instances."""
+        """Return the policy's index, which an empty service's own index omits."""
         return self._context.discovery.policy_position(name) >> POSITION_BITS
 
     def _headers(
@@ -247,14 +251,15 @@ class ServicesApi(Endpoints):
 
         Its client sends the returned index with the next query. For a name without
         instances, the service's index may be older than the client's, or 0. Such a
-        query would be answered at once, again and again. So the client's own index is
+        query would return immediately, again and again. So the client's own index is
         returned, unless this replica never reached it: then it is from a lost cluster.
         """
         returned = index
         if asked is not None:
             known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
-            if index == self._context.discovery.service_index(name):  # Not outdated.
+            # Only if the list is not outdated.
+            if index == self._context.discovery.service_index(name):
                 returned = max(returned, self._policy_index(name))
         headers = {INDEX_HEADER: str(returned), **self._defaults}
         cluster_id = self._context.discovery.cluster_id()
@@ -282,7 +287,7 @@ def etag(cluster_id: str, index: int, wanted: InstanceFilter) -> str:
     """Return the ETag of one state of one list.
 
     It contains the cluster, because a new cluster begins with index 1 again, and the
-    filter, because clients and caches may store several answers for a path.
+    filter, because clients and caches may store several responses for a path.
     """
     opaque = f"{cluster_id[:8]}-{index}"
     if wanted is not HEALTHY:

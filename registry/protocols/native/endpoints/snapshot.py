@@ -1,17 +1,18 @@
 """`GET /snapshot`: the whole catalog as a file, for backups.
 
-The file has the state at the beginning of the answer. It is encoded while the client
+The file has the state at the beginning of the response. It is encoded while the client
 reads, so neither a large catalog nor a slow client delays other requests.
 
-A replica sees what it has sent, but not whether it was stored: the client's disk may be
-full. So `registry snapshot save` confirms a file that it has verified, by `POST
+A replica knows what it has sent, but not whether the file was stored: the client's disk
+may be full. So `registry snapshot save` verifies the file and confirms it with `POST
 /snapshot/saved`. Other programs do not confirm. Their backup counts once they have read
-the whole file, and a second metric says when that was. Both kinds are also recorded in
-the catalog, so that the doctor knows of them after any replica is lost.
+the whole file, and a second metric records when that was. Both kinds of backup are also
+recorded in the catalog, so that the doctor still sees them after a replica is lost.
 
-Keys go only to a client with `backup` or `admin`, and without tokens to every client.
-The cluster's tokens go only to the former, and through `admin.sock`. A snapshot that
-lacks keys or tokens says so, and does not count as a backup.
+Keys are included only for a client with `backup` or `admin`, or for every client if the
+registry has no tokens. The cluster's tokens are included only for a client with one of
+these permissions, or on `admin.sock`. A snapshot that lacks keys or tokens says so, and
+does not count as a backup.
 """
 
 import asyncio
@@ -56,10 +57,10 @@ MAX_AT_ONCE = 2
 # The time for the disk's worker to encode a piece, and for the client to read it.
 PIECE_WITHIN_S = 30.0
 WHOLE_WITHIN_S = 1_800.0
-# A backup counts without its record, so its client does not wait long for a leader.
+# A backup is valid even if it is not recorded, so do not wait long for a leader.
 RECORD_WITHIN_S = 1.0
 COMMAND_AGENT = "registry-cli"
-# The wall clock and the monotonic clock drift apart less than this between two backups.
+# If the wall clock and the monotonic clock diverge by more, the wall clock was set.
 CLOCK_SET_S = 10.0
 
 _TOPIC, _CONFIRMED, _UNCONFIRMED = "backup", b"confirmed", b"unconfirmed"
@@ -81,7 +82,10 @@ class _Moment:
         return cls(clock.wall_ms() / 1000, clock.now_s())
 
     def seen(self, clock: Clock) -> float:
-        """Return the wall time; the earlier one if the clock was set in between."""
+        """Return the wall time.
+
+        If the clock was set since, use the earlier estimate.
+        """
         by_age_s = clock.wall_ms() / 1000 - (clock.now_s() - self.at_s)
         is_set = abs(by_age_s - self.wall_s) > CLOCK_SET_S
         return min(by_age_s, self.wall_s) if is_set else self.wall_s
@@ -93,13 +97,13 @@ class SnapshotApi(Endpoints):
     subject = "Running"
 
     def counters(self) -> dict[str, float]:
-        """Return the numbers that a scrape shows."""
+        """Return the backup metrics."""
         confirmed_s, unconfirmed_s = (
             0.0 if moment is None else moment.seen(self._context.clock)
             for moment in (self._saved, self._unconfirmed)
         )
         return {
-            # Alerts of earlier versions know only this one, and expect both in it.
+            # Older alert rules use only this metric, and expect it to cover both kinds.
             "registry_snapshot_saved_timestamp_seconds": max(
                 confirmed_s, unconfirmed_s
             ),
@@ -125,9 +129,9 @@ class SnapshotApi(Endpoints):
         refused=problems.READ,
     )
     async def snapshot(self, request: web.Request) -> web.StreamResponse:
-        """Takes ``consistent``, ``min_index`` and ``stale``.
+        """Stream a snapshot.
 
-        With ``confirm`` the client promises to say when it has saved the snapshot.
+        With ``confirm``, the client promises to report when it has saved the snapshot.
         """
         will_confirm = options.CONFIRM.read(request.query)
         wanted = options.consistency(request.rel_url)
@@ -144,7 +148,7 @@ class SnapshotApi(Endpoints):
         }
         self._running += 1
         try:
-            # In the same turn of the event loop in which the index was read.
+            # No await since the index was read, so the snapshot matches that index.
             withheld = self._withheld(request)
             edit = partial(_without, withheld)
             pieces = self._context.consensus.save(self._context.clock.wall_ms(), edit)
@@ -167,11 +171,12 @@ class SnapshotApi(Endpoints):
                 if is_read and not will_confirm and is_backup:
                     await self._record(_UNCONFIRMED)
             except Exception as error:
-                # The answer has begun: it cannot become a problem document.
+                # The response has begun, so it is too late to send a problem document.
                 reason = str(error) or type(error).__name__
                 _log.warning("Snapshot broken off", reason=reason)
                 if request.transport is not None:
-                    request.transport.abort()  # half a file must not look whole
+                    # Abort, so that half a file does not look complete.
+                    request.transport.abort()
         finally:
             self._running -= 1
         return response
@@ -183,7 +188,7 @@ class SnapshotApi(Endpoints):
         answer=SnapshotSaved,
     )
     async def saved(self, request: web.Request) -> web.Response:
-        """A client has stored and verified a snapshot.
+        """Record that a client has stored and verified a snapshot.
 
         Behind a load balancer, the snapshot may have come from another replica.
         """

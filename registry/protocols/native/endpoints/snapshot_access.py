@@ -45,7 +45,7 @@ class SnapshotAccessApi(Endpoints):
         return struct_response(SnapshotAccess(readers, exposed, left_out))
 
     async def _services_with_secrets(self) -> list[str]:
-        """Return the first few such services."""
+        """Return the first few services whose checks or URLs may hold secrets."""
         found: list[str] = []
         lane = self._context.pacer.lane("exposed secrets")
         async for name in lane.paced(self._context.discovery.names()):

@@ -102,7 +102,7 @@ class StatesApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, ExpectationChanged),
     )
     async def remove(self, request: web.Request) -> web.Response:
-        """It also succeeds if there is none."""
+        """Remove the expectation. This also succeeds if there is none."""
         return await self._declare(request, parameters.NAME.read(request), None)
 
     async def _declare(

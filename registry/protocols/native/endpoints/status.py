@@ -1,6 +1,6 @@
 """`/health`, `/ready`, `/cluster` and `/activity`.
 
-`/health` is for liveness probes: it fails only for faults that a restart can mend.
+`/health` is for liveness probes: it fails only for faults that a restart can fix.
 `/ready` is for load balancers. A replica without a quorum stays ready, because it still
 answers reads (I10).
 """
@@ -41,7 +41,7 @@ from registry.wire.cluster import (
 )
 from registry.wire.times import time_of
 
-# As in COMPLAINTS of ``registry.wire.advice``.
+# These codes are keys of COMPLAINTS in ``registry.wire.advice``.
 TASK_FAILING = "task_failing"
 LOG_LINES_LOST = "log_lines_lost"
 
@@ -64,7 +64,7 @@ class StatusApi(Endpoints):
         others={503: Health},
     )
     async def health(self, request: web.Request) -> web.Response:
-        """The status, and the numbers of instances."""
+        """Return this replica's status and the numbers of instances."""
         view = self._context.view()
         counts = self._context.discovery.counts()
         status: HealthStatus = "healthy"
@@ -93,14 +93,15 @@ class StatusApi(Endpoints):
         refused=(InvalidField, Stopping, DiskFailed, NotCaughtUp, NoLeader),
     )
     async def ready(self, request: web.Request) -> web.Response:
-        """With ``?leader=1``, writes must be possible, too."""
+        """Report readiness. With ``?leader=1``, writes must be possible, too."""
         view = self._context.view()
         needs_leader = bool(options.LEADER.read(request.query))
         refusal = unready(view, leader_required=needs_leader)
         if refusal is not None:
             raise refusal
         response = struct_response(Ready("ready", self._degraded(view) or UNSET))
-        # The library moves only to a replica that sends neither header.
+        # Our client library only switches to a replica that sends neither of these
+        # headers.
         response.headers.update(self._context.lifetimes.headers())
         if age_ms := answer_age_ms(view):
             response.headers[AGE_HEADER] = str(age_ms)
@@ -116,7 +117,7 @@ class StatusApi(Endpoints):
         answer=Cluster,
     )
     async def cluster(self, request: web.Request) -> web.Response:
-        """The members as seen from here, and this replica's state."""
+        """Return the members as this replica sees them, and its own state."""
         view, vitals = self._context.view(), self._context.vitals()
         has_tokens, same = not self._context.gate.is_open, self._same_tokens(view)
         vitals = replace(vitals, has_tokens=has_tokens, same_tokens=same)
@@ -150,7 +151,6 @@ class StatusApi(Endpoints):
         answer=Activity,
     )
     async def activity(self, request: web.Request) -> web.Response:
-        """What this replica did in the last minutes."""
         node_id, activity = self._context.view().node_id, self._context.activity
         series = {
             name: [sample[place] for sample in activity.samples]
@@ -171,7 +171,7 @@ class StatusApi(Endpoints):
         return {node_id: digest == wanted for node_id, digest in digests.items()}
 
     def _complaints(self) -> Mapping[str, Mapping[str, float]]:
-        """Return the same problems as metrics, so that each can raise an alert."""
+        """Return this replica's problems as metrics, so each can raise an alert."""
         view = self._context.view()
         ours, peers = self._context.gate.digest(), _digests(view.members).items()
         return {
@@ -204,10 +204,10 @@ def all_degraded(
 
 
 def _client_address(request: web.Request) -> str:
-    """Return the IP address from which a request came; empty if it is unknown.
+    """Return the IP address from which a request came, or "" if it is unknown.
 
-    Clients compare it with their own, to notice a NAT between. Behind a proxy it is the
-    address that the proxy names.
+    Clients compare it with their own, to detect NAT. Behind a proxy it is the address
+    that the proxy names.
     """
     forwarded = request.headers.get("X-Forwarded-For", "").partition(",")[0]
     address = canonical_host(forwarded.strip() or request.remote or "")

@@ -110,7 +110,7 @@ class SyncsApi(Endpoints):
         ),
     )
     async def report(self, request: web.Request) -> web.Response:
-        """A standby gets the term 0, and no error: nothing is wrong with it."""
+        """Handle a sync's heartbeat. A standby process gets term 0, not an error."""
         _permit(request)
         body = await self._context.read_explained_body(request)
         is_link = is_remote(parameters.SYNC.read(request))
@@ -279,7 +279,7 @@ class SyncsApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, UnknownService),
     )
     async def release(self, request: web.Request) -> web.Response:
-        """The client needs the right for the name, and that to take over the sync."""
+        """Release a name. This needs permission for it, and to take over the sync."""
         name = parameters.NAME.read(request)
         to = options.NEW_OWNER.read(request.query) or ""
         await self._context.reach(CONSISTENT)
@@ -417,11 +417,12 @@ class SyncsApi(Endpoints):
 def _waiting(
     request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
 ) -> CopyRemark:
-    """Return the remark about a copy that waits.
+    """Return the remark about a copy that waits behind a self-registered instance.
 
-    Programs of 0.3.0 know only the code `self_registered`. But every released `registry
-    sync` takes a code for a refusal, and removes the stored copy, which then could not
-    return. So a sync gets the code only if it needs it and has no copy to remove.
+    Programs of 0.3.0 understand only the code `self_registered`. But every released
+    `registry sync` treats any code as a refusal and removes the stored copy, which then
+    could not return. So a sync gets the code only if it needs it and has no copy to
+    remove.
     """
     remark = CopyRemark(item.service_id, waiting=True)
     if item.machine is not None:  # Version 0.4.0 added both `machine` and `waiting`.
@@ -434,7 +435,7 @@ def _waiting(
 
 
 def _permit(request: web.Request) -> None:
-    """A link needs the right for its datacenter, another sync that for a service."""
+    """Require `link` for a link's datacenter, or else `register` for any service."""
     if datacenter := datacenter_of(parameters.SYNC.read(request)):
         permit(request, Right.LINK, datacenter)
     else:

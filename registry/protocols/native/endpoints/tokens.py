@@ -186,7 +186,7 @@ class TokensApi(Endpoints):
     async def _read(
         self, request: web.Request, table: Table, *known: parameters.Option[Any]
     ) -> dict[str, Any]:
-        """The body is not cached in the request, where the logs would read it."""
+        """Parse a write without caching its body, which the logs would then read."""
         rule = f"this body may have at most {MAX_IMPORT_BYTES} bytes"
         body = await self._context.read_large_body(request, MAX_IMPORT_BYTES, rule)
         sent = tokens.read(body, table, request.query, known)

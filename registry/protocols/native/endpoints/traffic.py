@@ -1,4 +1,4 @@
-"""The calls of all services, and of one service by version and by instance."""
+"""Traffic metrics of all services, and of one service by version and by instance."""
 
 from collections import Counter
 from heapq import nsmallest
@@ -114,10 +114,11 @@ class TrafficApi(Endpoints):
 
 
 def _hide_remote_share(traffic: ServiceTraffic) -> None:
-    """Keep `registry canary --steps` of 0.4.0 from taking a failover for a promotion.
+    """Keep `registry canary --steps` of 0.4.0 from mistaking failover for promotion.
 
-    It reports success if its version is no canary, has a share, and is the only one
-    with instances. Commands read consistently only to decide, so tables are unaffected.
+    That command reports success if its version is not a canary, has a share, and is the
+    only version with instances. Commands use consistent reads only for decisions, so
+    their tables are unaffected.
     """
     canary = traffic.canary and traffic.canary.version
     match [one for one in traffic.versions if one.instances]:
@@ -128,7 +129,7 @@ def _hide_remote_share(traffic: ServiceTraffic) -> None:
 async def traffic_answer(
     context: Context, request: web.Request, name: ServiceName, max_instances: int
 ) -> ServiceTraffic:
-    """Return the traffic of a service. Its canary and its ETag are of one moment."""
+    """Return a service's traffic metrics, with a consistent canary and ETag."""
     instances = await context.versions.last_minute.of_instances(name, max_instances)
     sees = seen_by(request)
     callers = await Dependencies(context, context.versions, sees).without_policies(name)

@@ -20,7 +20,7 @@ class UpgradeApi(Endpoints):
         "GET /upgrade", "The state of a rolling upgrade", rule=KNOWN, answer=Upgrade
     )
     async def state(self, request: web.Request) -> web.Response:
-        """Raises NotCaughtUp."""
+        """Return the state of the upgrade. Raises NotCaughtUp."""
         view = self._context.consensus.view()
         if not view.caught_up:
             raise not_caught_up(view)
@@ -34,7 +34,7 @@ class UpgradeApi(Endpoints):
         refused=problems.WRITE,
     )
     async def finalize(self, request: web.Request) -> web.Response:
-        """May be repeated, but cannot be undone. Raises UpgradePending."""
+        """Finalize the upgrade. Idempotent, but irreversible. Raises UpgradePending."""
         deadline_s = self._context.deadline_s()
         await self._context.consensus.finalize(deadline_s=deadline_s)
         return struct_response(upgrade_of(self._context.consensus.view()))

@@ -1,7 +1,7 @@
 """Tells clients what is wrong with a path, and which options have no effect.
 
-Unknown options that look like none of ours are ignored in silence, because caches and
-proxies add some.
+Unknown options that resemble none of ours are silently ignored, because caches and
+proxies add options of their own.
 """
 
 from aiohttp import web
@@ -23,7 +23,7 @@ MAX_EMPTY_BYTES = 2
 _LIST, _CONSOLE = "GET /services", "GET /"
 _DATACENTER = ("datacenter", "dc")
 
-# In policies, the attributes of a call that are headers begin with this.
+# In policies, the names of call attributes that come from headers have this prefix.
 _HEADER = "header."
 
 
@@ -57,9 +57,9 @@ def needs_hints(request: PlainRequest) -> bool:
 
 
 def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
-    """A request for a linked datacenter must not succeed with our own data."""
+    """Refuse an ignored `dc` option, rather than return local data for a link."""
     if (operation := _operation(request)) == _CONSOLE:
-        return  # Its script reads the option.
+        return  # The console's script reads the option.
     query, options = request.rel_url.query, BY_REQUEST.get(operation)
     for option in _DATACENTER:
         is_taken = options and option in options.known and "service" not in query
@@ -99,7 +99,7 @@ def warn_of_options(request: Request, operation: str) -> None:
 
 
 def _doubt(value: str) -> str:
-    """Return what is odd about the value of an option; empty: nothing."""
+    """Return what is suspicious about an option's value, or "" if nothing is."""
     if value in NO_VALUES:
         return f" is {value}: a variable has no value"
     if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":

@@ -16,7 +16,7 @@ class Options:
         """``taken`` may include headers. ``body`` may be a schema."""
         self.known = {o.name: o for o in taken if isinstance(o, Option)}
         prefixes = [name for name, option in self.known.items() if option.is_prefix]
-        # Options whose rest the client chooses, such as ``metadata`` of metadata.KEY.
+        # Options with a suffix that the client chooses, such as metadata.KEY.
         self.prefixes = Names(prefixes)
         self.names = Names(self.known.keys() - set(prefixes))
         self.other_words = other_words(list(self.known.values()))
@@ -26,7 +26,7 @@ class Options:
         )
 
     def find(self, option: str) -> Option[Any] | None:
-        """Return the row that an option belongs to."""
+        """Return the declaration of an option, or None if it is unknown."""
         found = self.known.get(option.partition(".")[0])
         return found if found is None or found.is_prefix == ("." in option) else None
 
@@ -36,7 +36,7 @@ class Options:
         return found is not None and found.is_list
 
     def meant(self, option: str) -> str | None:
-        """Return the only known option that this one can mean.
+        """Return the known option that a respelled option unambiguously means.
 
         Libraries write lists as ``tag[]=a`` or ``tag[0]=a``, and objects as
         ``metadata[env]=a``. A link that was copied from HTML has ``&amp;`` for ``&``.

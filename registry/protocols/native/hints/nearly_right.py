@@ -1,4 +1,4 @@
-"""Takes requests that are nearly right as they were meant.
+"""Corrects small, unambiguous mistakes in requests.
 
 Before a request is routed, mistakes with only one meaning are corrected: a slash or
 blanks at the end of the path, and options in another spelling.
@@ -21,7 +21,7 @@ from registry.protocols.native.hints.wrong_paths import WITHOUT_CONTENDER
 
 # The page's links are relative, so it must have only one address.
 _PAGE = "/docs/"
-# Perhaps a name is missing, as in a script with an empty variable.
+# With a trailing slash, a name may be missing, as in a script with an empty variable.
 _LISTS = ("/services/", "/locks/")
 _BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
 
@@ -30,16 +30,16 @@ class _Respelled(NamedTuple):
     """An option that was sent in another spelling."""
 
     sent: str
-    # What was also sent under its known name.
+    # The values that were also sent under the option's correct name.
     known: Sequence[str]
 
 
-# By the known names.
+# The respelled options of a request, by their correct names.
 _RESPELLED = web.RequestKey("respelled", dict[str, _Respelled])
 
 
 def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
-    """Return the request as it was meant, before anything has used it."""
+    """Return the corrected request. Call this before anything has used the request."""
     url = request.rel_url
     path = url.raw_path
     right_path = _right(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
@@ -79,9 +79,9 @@ def _right(path: str) -> str:
 def _renamed(
     query: MultiMapping[str],
 ) -> tuple[MultiMapping[str], dict[str, _Respelled]] | None:
-    """Return the query with the known names of its options; None: it has them.
+    """Return the query with corrected option names, or None if none needs it.
 
-    Also return how these options were sent.
+    Also return how the corrected options were originally sent.
     """
     if all(map(ALL.find, query)):
         return None
@@ -102,13 +102,13 @@ def _renamed(
 async def leave_out_wrong_values(
     request: web.Request, handler: Handler
 ) -> web.StreamResponse:
-    """Answer without the wrong values among the respelled options.
+    """Drop respelled options whose values are invalid, and handle the request again.
 
-    Earlier versions ignored these options, so a wrong value is no reason to refuse what
-    they accepted. All values are checked before anything is done.
+    Earlier versions ignored these options, so an invalid value must not fail a request
+    that they accepted. Retrying is safe, as handlers check all values before they act.
 
-    This runs before the guard, which must judge the request as it is answered: without
-    its ``service``, a request is about all services.
+    This runs before the guard, which must authorize the request as it is finally
+    handled: without its ``service``, a request is about all services.
     """
     respelled = request.get(_RESPELLED)
     while respelled:

@@ -1,4 +1,4 @@
-"""Errors for unknown paths and methods that name the right request."""
+"""Errors for unknown paths and methods, which suggest the correct request."""
 
 import re
 from typing import NamedTuple
@@ -10,13 +10,13 @@ from registry.protocols.native.api import ENDPOINTS
 from registry.support.parsing.spelling import Names
 from registry.wire.fields import invalid
 
-# A longer path is none of ours.
+# None of our paths has more segments.
 MAX_SEGMENTS = 8
 _DOCS = "GET /docs lists the paths of this API"
 # The path of a lock's contender, from a script whose variable for the id is empty.
 WITHOUT_CONTENDER = re.compile(r"/locks/[^/]+/")
 
-# What people try, by method and first segment, and the right request.
+# Common wrong guesses, by method and first path segment, and the correct request.
 _REGISTER, _DEREGISTER = "POST /register", "DELETE /deregister/{service_id}"
 _INSTEAD = {
     ("POST", "services"): _REGISTER,
@@ -95,7 +95,7 @@ def _instead(method: str, segments: list[str]) -> str | None:
 
 
 def _request_at(segments: list[str], method: str = "") -> str | None:
-    """Return the only request that this path takes; None: there are several, or none.
+    """Return the request that matches a path, or None unless exactly one matches.
 
     ``{`` stands for a name that is missing.
     """

@@ -1,1 +1,1 @@
-"""Request bodies and options in, response bodies out."""
+"""Parses request bodies and options, and renders response bodies."""

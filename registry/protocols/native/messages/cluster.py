@@ -1,4 +1,4 @@
-"""Builds the answer to `GET /cluster`."""
+"""Builds the response to `GET /cluster`."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -81,7 +81,7 @@ def cluster_answer(
 
 
 def _readers(view: ClusterView, vitals: Vitals) -> list[MemberView]:
-    """Return the read replicas. One knows its own state better than its feeder does."""
+    """Return the read replicas. If this is one, its own state beats its feeder's."""
     found = {one.node_id: one for one in view.readers}
     if view.is_reader:
         unseen = MemberView(view.node_id, "", False, None, None, votes=False)

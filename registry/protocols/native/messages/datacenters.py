@@ -1,4 +1,4 @@
-"""What answers say of other datacenters: headers, and warnings of a missing link."""
+"""Response headers about other datacenters, and warnings about missing links."""
 
 from collections.abc import Iterable
 
@@ -10,14 +10,15 @@ from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.support.wording.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
-# Not the replica's own age, for which clients leave it: all replicas have these copies.
+# This is separate from the replica's age header, which makes clients switch replicas.
+# Switching would not help here, as all replicas have the same copies.
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
 LINK_HEADERS = (DATACENTER_HEADER, LINK_AGE_HEADER)
 MAX_NAMED = 5
 
 
 def link_headers(context: Context, name: str) -> dict[str, str]:
-    """Return the headers for a remote or failed-over service; none for others."""
+    """Return the headers for a remote or failed-over service, or {} for others."""
     there = source_of(context.catalog, name)
     if not there:
         return {}

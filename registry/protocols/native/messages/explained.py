@@ -25,7 +25,7 @@ from registry.wire.explanations import Probe
 from registry.wire.instances import Explained, Registered
 from registry.wire.times import time_of
 
-# How many of its instances the answer about one machine has.
+# The most instances that the response about one machine lists.
 MAX_ON_MACHINE = 1_000
 
 
@@ -85,7 +85,7 @@ def probes_of(r: Registration, why: Why, *, with_bodies: bool = True) -> list[Pr
 
 
 def machine_summary(machine: Machine) -> wire.MachineSummary:
-    """Return what every answer says of a machine."""
+    """Return the fields of a machine that every response includes."""
     records, is_healthy = machine.records, machine.status is Status.HEALTHY
     return wire.MachineSummary(
         name=machine.name,
@@ -124,7 +124,7 @@ def machine_with_instances(machine: Machine, why: Why) -> wire.MachineWithInstan
 
 def _checks(record: Record, why: Why) -> Iterator[wire.MachineCheck]:
     r = record.shown.registration
-    # A body may tell of any service that the record's writer may register.
+    # A probe's body may reveal any service that the record's writer may register.
     probes = map(asdict, probes_of(r, why, with_bodies=record.is_whole))
     by_id = {probe.pop("check_id"): probe for probe in probes}
     for check, result in zip(r.checks, record.shown.results, strict=True):

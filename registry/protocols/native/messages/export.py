@@ -1,4 +1,4 @@
-"""The options and the answer of `GET /export`."""
+"""The options and the response of `GET /export`."""
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Sequence
@@ -28,7 +28,8 @@ from registry.support.names.remote_names import plain_name
 from registry.wire.fields import FLAG, Kind, invalid, list_schema, text
 from registry.wire.syncs import ExportedAddress, ExportedInstance
 
-# How long a request waits for a change. Soon after, a link notices a dead connection.
+# How long a request waits for a change. It is short, so that a link soon notices a dead
+# connection.
 WAIT_S = 5.0
 _CURSOR = text(2_048)
 _CUT_OFF = "cut off by its circuit breaker"
@@ -65,12 +66,15 @@ OPTIONS: tuple[Option[Any], ...] = (SERVICES, CURSOR, WAITS)
 
 
 def cursor_text(cursor: Cursor) -> str:
-    """Return a cursor as answers have it."""
+    """Encode a cursor for a response."""
     return urlsafe_b64encode(msgspec.json.encode(cursor)).decode()
 
 
 class AddressRenderer:
-    """Keeps the last split, because the addresses of a service come together."""
+    """Renders addresses.
+
+    It caches the last split, as they arrive grouped by service.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -91,7 +95,7 @@ class AddressRenderer:
 def _instance(
     instance: Instance, split: Split, *, is_panic: bool
 ) -> ExportedInstance | None:
-    """Leave out barred instances and tags, since nothing would bar their copies."""
+    """Leave out blocked instances and tags, since nothing would block their copies."""
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}
     if r.datacenter or barred & _OF_NAME:
@@ -116,14 +120,15 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
     body = {"name": name, "host": r.host, "port": r.port, "weight": r.weight}
     metadata = r.metadata
     if implied := implied_metadata(r):
-        with suppress(InvalidField):  # Beyond the limits, the copy would be refused.
+        # Skip the implied keys if they exceed the limits, or the copy would be refused.
+        with suppress(InvalidField):
             metadata = by_our_rule("metadata", {**implied, **metadata}, "metadata")
     more = {"tags": tags, "metadata": metadata, **labels_of(r)}
     return body | {name: value for name, value in more.items() if value}
 
 
 def leader_fields(copy: Registration) -> dict[str, object] | UnsetType:
-    """Return what a link needs to take the tag ``leader`` from a copy that has it."""
+    """Return what a link needs to rewrite a copy without its tag ``leader``."""
     if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
         return UNSET
     return {

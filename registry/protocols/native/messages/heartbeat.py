@@ -27,7 +27,7 @@ from registry.wire.fields import (
 _REPORTED = (Status.HEALTHY.value, Status.UNHEALTHY.value)
 _NOTE = explanations.explanation(MAX_CAUSE_LENGTH)
 _WARNING = CheckState.WARNING.value
-# These words count only for a check.
+# These statuses are valid only for a check.
 _OF_CHECKS = Names((_WARNING, CheckState.FAILING.value), also={"warn": _WARNING})
 _STATUSES = Names(
     _REPORTED,
@@ -107,7 +107,7 @@ async def read_status_report(
 
 
 def status_report(body: bytes, warn: Warn = ignore) -> StatusReport | None:
-    """Parse the body of a heartbeat; None where it reports nothing."""
+    """Parse the body of a heartbeat. Return None if it reports no status."""
     try:
         fields = explanations.parsed(body, optional_object, ("note",), warn)
         sent, _ = _KNOWN.renamed(fields, warn)

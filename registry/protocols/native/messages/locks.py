@@ -1,4 +1,4 @@
-"""What the requests about locks have in their paths, options and bodies."""
+"""The paths, options and bodies of requests about locks."""
 
 import re
 from itertools import islice
@@ -51,7 +51,7 @@ SEARCH = Option(
 FENCE = Option(
     "fence", whole(1, 2**63 - 1), "The fence of the grant to break", is_required=True
 )
-# It is not in the body, where replicas of 0.4.0 refuse an unknown field.
+# This is a query option, because replicas of 0.4.0 refuse unknown fields in the body.
 ADDRESS = Option(
     "address",
     text(2 * limits.MAX_HOST_LENGTH),
@@ -90,7 +90,7 @@ class LockRequest(NamedTuple):
 
 
 def fence_to_break(query: Query) -> int:
-    """The fence is required, so that a release without its id breaks nothing."""
+    """Return the fence. It is required, so a release without an id breaks no lock."""
     if (fence := FENCE.read(query)) is None:
         rule = "name the grant to break. To release a lock, add your id to the path"
         raise invalid("fence", f"is missing: {rule}")
@@ -98,7 +98,7 @@ def fence_to_break(query: Query) -> int:
 
 
 def candidate_address(query: Query) -> str:
-    """Return the address that a candidate names, as the catalog spells it; or empty."""
+    """Return the candidate's address in canonical form, or "" if none is given."""
     if not (given := ADDRESS.read(query)):
         return ""
     if (found := split_host_port(given)) is None:
@@ -107,14 +107,14 @@ def candidate_address(query: Query) -> str:
 
 
 def check_renewal(query: Query, body: bytes) -> None:
-    """Refuse terms in a renewal: its client would rely on a TTL that it lacks."""
+    """Refuse terms in a renewal, or the client would rely on a TTL it did not get."""
     if sent := _misplaced(query) or next(iter(optional_object(body)), ""):
         rule = "is no part of a renewal: a lock keeps the terms of its PUT"
         raise invalid(sent[:MAX_SHOWN_CHARS], rule)
 
 
 def _misplaced(query: Query) -> str:
-    """Return an option that was meant as a term. Proxies may add any others."""
+    """Return a query option that belongs in the body. Others may come from proxies."""
     options = islice(query, MAX_SEARCHED)
     meant = (o for o in options if _NAMES.meant(o) or o.lower().startswith("ttl"))
     return next(meant, "")[:MAX_SHOWN_CHARS]
@@ -123,7 +123,8 @@ def _misplaced(query: Query) -> str:
 def wanted(name: str, query: Query, body: bytes) -> LockRequest:
     """Parse a request for the lock with this name. Its body is optional.
 
-    It ignores no field: a holder that is wrong about its TTL works on without the lock.
+    No field is ignored: a holder that is wrong about its TTL would keep working after
+    it has lost the lock.
     """
     sent = optional_object(body)
     if "wait" in query or "wait" in sent:

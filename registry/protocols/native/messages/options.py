@@ -1,8 +1,9 @@
 """The options of reads: their tables, and what they mean together.
 
 A known option with an invalid value is refused, and so is a repeated option that can
-have only one value. To ignore it would answer another question. For unknown options see
-`registry/protocols/native/hints/advice.py`; for those of picks, `route_options.py`.
+have only one value. Ignoring it would return something other than what the client asked
+for. For unknown options see `registry/protocols/native/hints/advice.py`; for those of
+picks, `route_options.py`.
 """
 
 import re
@@ -70,13 +71,13 @@ MAX_WAIT_S = 600.0
 # Services that one stream of events can name.
 MAX_WATCHED = 100
 MAX_CURSOR_CHARS = 1_024
-# Instances whose metadata tells what the unknown options of a read may mean.
+# How many instances to sample for metadata keys that an unknown option may mean.
 MAX_SAMPLED = 10
 
 _FLAG = FLAG.saying("must be true or false (also 1/0, yes/no, on/off)")
 _INDEX = whole(0, 2**63 - 1)
 
-# -- what every read has
+# -- options of every read
 
 CONSISTENT = Option(
     "consistent",
@@ -118,7 +119,7 @@ def _sorted_set(given: list[object], *_: object) -> tuple[Any, ...]:
 
 
 def _only_one(given: list[str], *_: object) -> str | None:
-    """Earlier versions ignored the option, so several values must not be refused."""
+    """Return the value, or None for several. Earlier versions did not refuse those."""
     return (given[0] or None) if len(given) == 1 else None
 
 
@@ -149,7 +150,7 @@ UNCHANGED = Header(
 
 
 def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
-    """Parse the options of ``GET /services/{name}``; without any: HEALTHY and PLAIN."""
+    """Parse the options of ``GET /services/{name}``. Defaults: HEALTHY and PLAIN."""
     if not url.raw_query_string:
         return HEALTHY, PLAIN
     return instance_filter(url, default_status="healthy"), consistency(url)
@@ -161,7 +162,7 @@ def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
     status = _STATUSES[found.pop("status", default_status)]
     labels = tuple((name, found.pop(name)) for name in LABEL_NAMES if name in found)
     wanted = InstanceFilter(status, labels=labels, **found)
-    # The same object for the same filter: its answers are cached.
+    # Return the shared object for a common filter, as its responses are cached.
     return _CACHED.get(wanted, wanted)
 
 
@@ -211,7 +212,7 @@ class Blocking:
 
 
 def blocking_options(url: URL) -> Blocking | None:
-    """Parse ``index`` and ``wait``; None: answer at once."""
+    """Parse ``index`` and ``wait``. Return None if the read does not block."""
     if not url.raw_query_string:
         return None
     index, wait = _AFTER_INDEX.sent(url.query), _WAIT.sent(url.query)
@@ -333,7 +334,7 @@ PERMITTED = Option(
 
 
 def _datacenters(given: list[str], field: str, _: object) -> frozenset[str]:
-    """Earlier versions ignored the option, so an unknown name gets only a warning."""
+    """Parse datacenter names. Unknown ones pass, as earlier versions ignored them."""
     parts = (part.strip().lower() for value in given for part in value.split(","))
     names = frozenset(filter(None, parts))
     if len(names) > MAX_WATCHED:
@@ -355,7 +356,7 @@ OF_ALL = (DATACENTERS, PERMITTED)
 def datacenters(
     query: Query, warn: Warn, names: Collection[str] | None = None
 ) -> frozenset[str]:
-    """Return the datacenters that a list of all adds; none if it has ``names``."""
+    """Return the extra datacenters for a list of all services, if not by ``names``."""
     found = DATACENTERS.read(query) or frozenset()
     if found and names is not None:
         warn("datacenter has no effect with service: write service=NAME@DATACENTER")
@@ -393,12 +394,12 @@ DEFERS = Header(
     "`1` adds the events `report`: a service fails, so its `defer_ms` is over",
 )
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
-# What JavaScript makes of a variable that has no id yet.
+# What JavaScript sends for a variable that holds no id yet.
 _NO_ID = ("null", "undefined")
 
 
 def watched_options(url: URL) -> tuple[frozenset[str] | None, Consistency]:
-    """Parse the options of ``GET /events``: names of services; None: all."""
+    """Parse the options of ``GET /events``. The names are None for all services."""
     names, wanted = WATCHED.read(url.query), consistency(url)
     if wanted.stale:
         raise invalid("stale", "is only possible for plain reads")
@@ -411,7 +412,7 @@ def follows_policies(headers: Mapping[str, str]) -> bool:
 
 
 def last_event_id(headers: Mapping[str, str], url: URL) -> str:
-    """Return the id of the last event that the client has seen; empty: none.
+    """Return the id of the last event that the client has seen, or "".
 
     A web page that opens a stream cannot set the header, so there is an option, too.
     When the browser reconnects it repeats the option and sets the header, which is then
@@ -422,7 +423,7 @@ def last_event_id(headers: Mapping[str, str], url: URL) -> str:
     return "" if last_id in _NO_ID else last_id
 
 
-# -- options of one request each
+# -- options that only one request has
 
 
 def _question(given: list[str], field: str, _: object) -> str:
@@ -526,6 +527,6 @@ LEADER = Option(
 
 
 def crashed(query: Query, warn: Warn) -> str:
-    """Return how a program has failed, as it is stored. No text is refused."""
+    """Return the cause of a program's crash, shortened for storage. Never refuses."""
     sent = CRASHED.read(query) or ""
     return kept_ends(sent, CRASHED.name, limits.MAX_REASON_LENGTH, warn)

@@ -35,7 +35,8 @@ MAX_DRAIN_SECONDS = 2_592_000.0
 # Seven days, in case the operator forgets the order.
 MAX_BREAKER_SECONDS = 604_800.0
 
-# What else people call the time limit. An order without a limit holds for ever.
+# Other names that people try for the time limit. An order without a limit lasts
+# forever.
 _TIME_LIMITS = (
     "duration",
     "expires_in",

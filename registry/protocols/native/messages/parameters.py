@@ -1,6 +1,6 @@
-"""The rows for what a request has outside its body: options, headers and path parts.
+"""Declares the parameters of requests: query options, headers and path parts.
 
-Each ``Endpoint`` lists the rows that its request takes. The OpenAPI document and
+Each ``Endpoint`` lists the parameters that its request takes. The OpenAPI document and
 the hints about mistyped options are derived from that list.
 """
 
@@ -68,16 +68,16 @@ class Option[Value](Field[Value]):
     others    ``name=VALUE``, at most once
     """
 
-    # The key of its value in ``values``, and its name in a body. Empty: ``name``.
+    # Its key in the result of ``values``, and its name in a body. Defaults to ``name``.
     key: str = ""
-    # What an empty value does, for a warning: a shell variable may be unset by mistake.
+    # The effect of an empty value, for a warning: a shell variable may be unset.
     if_empty: str = ""
     # The check gets the list of all values, although the schema allows only one.
     may_repeat: bool = False
 
     @property
     def is_prefix(self) -> bool:
-        """True if the client chooses a name behind this one, as in metadata.KEY."""
+        """True if the client appends a name of its choice, as in metadata.KEY."""
         return bool(self.kind.schema["type"] == "object")
 
     @property
@@ -121,7 +121,7 @@ def values(table: Iterable[Option[Any]], query: Query) -> dict[str, Any]:
 
 
 def _service_id(pattern: re.Pattern[str], part: str, *_: object) -> ServiceId:
-    """An id that cannot exist is unknown like any other."""
+    """Validate an id. A malformed id is reported as unknown, like any other."""
     if pattern.fullmatch(part) is None:
         raise UnknownServiceId("no registration can have that id")
     return ServiceId(part)
@@ -140,7 +140,7 @@ def _node_id(part: str, field: str, _: object) -> str:
 
 
 def _lock(part: str, field: str, _: object) -> str:
-    """An election in another spelling would silently be a plain lock."""
+    """Validate a lock's name. A misspelled election must not become a plain lock."""
     if part.lower().startswith(ELECTION_PREFIX) and not elected_service(part):
         rule = f"is no election: write {ELECTION_PREFIX}SERVICE, with a lower-case"
         raise invalid(field, f"{rule} {ELECTION_PREFIX} and the name of the service")
@@ -149,7 +149,8 @@ def _lock(part: str, field: str, _: object) -> str:
 
 
 def _contender(part: str, field: str, _: object) -> str:
-    if part in NO_VALUES:  # All contenders with this mistake would hold the lock.
+    # All contenders with this mistake would share one id, and so all hold the lock.
+    if part in NO_VALUES:
         raise invalid(field, f"is {part}: a variable has no value")
     return _PLAIN_ID.check(part, field, None)
 

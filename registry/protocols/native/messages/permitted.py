@@ -1,6 +1,6 @@
-"""`?permitted`: a list of all services has only those that the client may discover.
+"""`?permitted` limits a list of all services to those that the client may discover.
 
-A client must ask for that, or it would take the missing services for gone.
+A client must opt in, or it would conclude that the missing services are gone.
 """
 
 from registry.http.access.grants import EVERY, Right
@@ -24,5 +24,5 @@ def part_of(request: Request) -> Part | None:
 
 
 def part_headers(part: Part | None) -> dict[str, str]:
-    """Return the header that marks a partial answer."""
+    """Return the header that marks a partial response."""
     return {"X-Registry-Partial": "true"} if part else {}

@@ -36,7 +36,7 @@ class PurgeRequest:
 
 
 def wanted(request: Request) -> PurgeRequest:
-    """Raises InvalidField, also for a pattern that matches everything."""
+    """Parse a purge. Raises InvalidField, also for a pattern that matches all."""
     kind, query = parameters.PURGE_KIND.read(request), request.query
     if (match := MATCH.read(query) or "") in ("", "*"):
         raise invalid(MATCH.name, "must be a name, or a prefix that is not empty and *")

@@ -49,7 +49,7 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
         fields["tags"] = registration.tags
         if instance.is_elected:
             fields["elected"] = True
-    if registration.zone:  # Released answers have it before the weight.
+    if registration.zone:  # Released versions send this field before the weight.
         fields["zone"] = registration.zone
     fields["weight"] = registration.weight
     fields |= labels_of(registration)
@@ -87,7 +87,7 @@ def without_secrets(check: dict[str, object]) -> dict[str, Any]:
 
 
 def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, Any]:
-    """Return a check's result. Its URL, headers and body may hold secrets."""
+    """Return a check's result, without its possibly secret URL, headers and body."""
     return {
         "id": check.id,
         "name": check.name,
@@ -99,9 +99,9 @@ def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, Any]:
 
 
 def cause_fields(cause: str, status: str = "") -> dict[str, Any]:
-    """Return a cause as every answer has it: for people, and for programs.
+    """Return a cause as text for people, and as ``cause_kind`` for programs.
 
-    ``status`` is the one that the cause has led to.
+    ``status`` is the status that the cause has led to.
     """
     kind = kind_of(cause)
     # A drain with the reason "time limit reached" has the same text as a drain's end.
@@ -116,7 +116,7 @@ def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object
     fields |= cause_fields(instance.cause, instance.status)
     if "breaker" in fields and instance.breaker is not None:
         fields["breaker_cause"] = instance.breaker.cause
-    # 0: an older version, which did not record it, has written this instance.
+    # The time is 0 if an older version, which did not record it, wrote the instance.
     if instance.since_ms:
         fields["since"] = time_of(instance.since_ms)
     if drain is not None:
@@ -131,7 +131,7 @@ def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object
 
 
 def rotate(instances: tuple[Instance, ...], at_s: int) -> tuple[Instance, ...]:
-    """Return the instances in the order of this second: another one is the first."""
+    """Rotate the instances, so that a different one is first in each second."""
     start = at_s % len(instances) if instances else 0
     return instances[start:] + instances[:start] if start else instances
 
@@ -142,7 +142,7 @@ def service_head(name: str) -> bytes:
 
 
 def written(service_id: str, status: str, index: int) -> Reply:
-    """Return the answer to a write that took effect at this index."""
+    """Return the response to a write that took effect at this index."""
     # Ids have no characters that JSON would escape.
     body = f'{{"service_id":"{service_id}","status":"{status}"}}'.encode()
     return Reply(200, _written_at(index), body)

@@ -50,12 +50,12 @@ MAX_REPORTS = 1_000
 MAX_PICK_LENGTH = 512
 # The length of ``host:port``; a service_id is shorter.
 MAX_INSTANCE_LENGTH = limits.MAX_HOST_LENGTH + 6
-# The calls that one report may count for each outcome.
+# The most calls that one report may count for each outcome.
 MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS, MAX_DEFERRED_MS = 3_600_000, 60_000
 MAX_SAMPLE = 100
-# One for each group of keys, and one for the calls without a key.
+# One for each group of routing keys, and one for the calls without a key.
 MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
@@ -141,7 +141,7 @@ _OUTCOME = Kind(
     },
 )
 
-# Which instance was called: a report has the rows of one of these two tables.
+# Which instance was called. A report uses either _BY_NAME or _BY_PICK.
 _BY_NAME: Table = (
     Field(
         "service",
@@ -162,7 +162,7 @@ _BY_PICK: Table = (
     # Other replicas do not know the pick, so they need the names, too.
     *(replace(field, is_required=False, unset=_EMPTY) for field in _BY_NAME),
 )
-# How the calls ended: again one of two tables.
+# How the calls ended. A report uses either _ONE_CALL or _MANY_CALLS.
 _ONE_CALL: Table = (
     Field("outcome", _OUTCOME, is_required=True, other_words=("result",)),
     Field(
@@ -189,7 +189,7 @@ _MANY_CALLS: Table = (
     ),
     Field("waiting", _COUNT, "All overdue calls that still wait; send it every 5 s"),
     Field("longest_ms", _LATENCY, "The longest wait of a call that has ended"),
-    # Version 0.6.0 would take a name with "status" for a typo, and warn.
+    # The name avoids "status", which version 0.6.0 would warn about as a typo.
     Field(
         "failed_with",
         integer(MIN_STATUS, MAX_STATUS),
@@ -240,7 +240,7 @@ SCHEMA = {
 
 
 class Success(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """One call that has passed, as most clients write it."""
+    """The report of one successful call, in the form that most clients send."""
 
     service: str
     instance: Annotated[str, msgspec.Meta(max_length=MAX_INSTANCE_LENGTH)]
@@ -253,9 +253,10 @@ _decode_success = msgspec.json.Decoder(Success).decode
 
 
 def success(line: bytes) -> Success | None:
-    """Parse a success in one typed step; None leaves the body to ``report``.
+    """Decode one success on a fast path, or return None to fall back to ``report``.
 
-    If the catalog has its service and instance, ``report`` would find the same.
+    If the catalog has the service and the instance, ``report`` would give the same
+    result.
     """
     try:
         sent = _decode_success(line)
@@ -294,9 +295,9 @@ _decode_calm = msgspec.json.Decoder(_Calm).decode
 
 
 def successes(body: bytes, content_type: str) -> list[Report]:
-    """Parse the library's usual report, of quick successes, in one typed step.
+    """Decode our library's usual report, which has only successes, on a fast path.
 
-    The result is the same as that of ``parsed``, or else empty.
+    The result equals that of ``parsed``. It is empty if the body has any other form.
     """
     if content_type == NDJSON:
         return []
@@ -328,7 +329,7 @@ def documents(body: bytes, content_type: str) -> list[tuple[str, object]]:
     Raises InvalidJson, or InvalidField if there are too many.
     """
     if b"\0" in body or body.startswith(BOM_UTF8):
-        body = decoded(body).encode()  # Lines are told apart in UTF-8.
+        body = decoded(body).encode()  # Splitting into lines needs UTF-8.
     if content_type == NDJSON:
         return _lines(body)
     try:
@@ -412,6 +413,6 @@ def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Rep
 def reporter_of(remote: str | None, name: str = "") -> str:
     """Return the name of a reporter: its address, and its name as a caller.
 
-    The address is that of the connection, because a header could contain any.
+    The address is that of the connection, because a header could be forged.
     """
     return f"{canonical_host(remote) if remote else UNKNOWN_REPORTER} {name}".rstrip()

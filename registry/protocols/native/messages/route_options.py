@@ -48,9 +48,9 @@ MAX_EXCLUDED = 64
 MAX_EXCLUDED_LENGTH = limits.MAX_HOST_LENGTH + len(":65535")
 DEFAULT_LEASE_MS = 30_000
 MIN_LEASE_MS, MAX_LEASE_MS = 100, 600_000
-# The picks in one request.
+# The most picks in one request.
 MAX_PICKS = 100
-# The instances in one request for a trial call.
+# The most instances in one request for a trial call.
 MAX_ON_TRIAL = 10
 
 # Likely mistakes in a query, and the right options. Other unknown options are ignored,
@@ -198,7 +198,7 @@ _IN_QUERY = reordered(
 
 _SERVICE = Field("service", Kind(_service, ANY_SERVICE.schema), is_required=True)
 _FIELDS = tuple(Field(o.key or o.name, o.kind, unset=o.unset) for o in OPTIONS)
-# Wrong keys of the metadata are refused before a wrong version, wrong values after it.
+# This keeps the order of errors: invalid metadata keys, the version, metadata values.
 _METADATA_KEYS = Field("metadata", _map({}, limits.MAX_METADATA_KEYS, keys_only=True))
 _CHECKED = reordered(
     _FIELDS, "policy", "lease_ms", "lease", "key", "zone", "tags", _METADATA_KEYS
@@ -267,7 +267,7 @@ def _request(name: str, sent: Fields) -> PickRequest:
         policy=found.get("policy", ""),
         key=found.get("key", ""),
         zone=found.get("zone", ""),
-        # The same object for no filters, which nearly all picks have.
+        # Use the shared object if there are no filters, as in nearly all picks.
         filters=EVERY if filters == EVERY else filters,
         attributes=found.get("attrs", {}),
         exclude=frozenset(filter(None, found.get("exclude", ()))),

@@ -1,18 +1,19 @@
 """Builds the bodies of `GET /services/{name}` without blocking the event loop.
 
 A small service is rendered at once, by its ``ShortList``. A large one is rendered piece
-by piece, with pauses, from one view. So the answer shows one moment, however long it
+by piece, with pauses, from one view. So the response shows one moment, however long it
 takes. (Drains are an exception: they are looked up as each instance is rendered.)
 
 A large body is valid for one second and one index. The second matters for two reasons.
-Renewals do not change a service's index, so ``last_heartbeat`` would stand still. And
+Renewals do not change a service's index, so ``last_heartbeat`` would never advance. And
 the order of instances rotates every second, because old clients always take the first
 one. To make the next second's body cheap, the JSON of each instance is kept until the
 instance is replaced, which every change does.
 
 Only lists without a filter (HEALTHY and EVERY) are cached here. Clients can invent any
-number of other filters. The fast path keeps such lists within its own bound. Large ones
-have a lane of their own, and cannot hold up the list that all clients read.
+number of other filters. The fast path caches filtered lists within its own limit. Large
+filtered lists are rendered in a separate lane, so they cannot delay the list that all
+clients read.
 """
 
 import asyncio
@@ -33,14 +34,14 @@ from registry.protocols.native.messages.short_lists import MAX_INSTANCES, ShortL
 MAX_CACHED_BYTES = 128 * 1024 * 1024
 # The instances in one piece of a body.
 PIECE = MAX_INSTANCES
-# What the JSON of an instance costs in addition to its text, about.
+# The approximate memory overhead of an instance's cached JSON.
 FRAGMENT_BYTES = 200
-# What a list costs in addition to its text, about, with an instance that it keeps
+# The approximate memory overhead of a cached list, including one instance that it keeps
 # alive.
 KEPT_BYTES = 1_000
 
-# JSON by the identity of its instance. The instance is kept with it: while it lives, no
-# other object can have the same identity.
+# JSON by the ``id()`` of its instance. The entry holds a reference to the instance, so
+# that no other object can get the same ``id()``.
 Fragments = dict[int, tuple[Instance, bytes]]
 # A service's name, and whether every status is listed.
 Key = tuple[str, bool]
@@ -48,13 +49,13 @@ Key = tuple[str, bool]
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """The bytes of one answer, in pieces, with its index and second."""
+    """The bytes of one response, in pieces, with its index and second."""
 
     index: int
     at_s: int
     pieces: tuple[bytes, ...]
     size: int
-    # It gives the bodies of later seconds and indexes, too.
+    # For a small service: the list that can also render later seconds and indexes.
     short: ShortList | None = None
 
     def body_at(self, at_s: int) -> bytes | None:
@@ -81,7 +82,7 @@ class ServiceBodies:
         self._under_way: dict[Key, asyncio.Task[Body]] = {}
         self._lane = context.pacer.lane("lists")
         self._filter_lane = context.pacer.lane("filtered lists")
-        # Instances that were rendered for large cached bodies.
+        # The number of instances rendered so far for large cached bodies.
         self.rendered = 0
 
     def now_s(self) -> int:
@@ -89,7 +90,7 @@ class ServiceBodies:
         return self._clock.wall_ms() // 1000
 
     def at_once(self, name: str, wanted: InstanceFilter) -> Body | None:
-        """Return the present body; None if that would take more than one turn."""
+        """Return the current body, or None if it is too large to build right here."""
         key, is_plain = (name, wanted is EVERY), wanted is HEALTHY or wanted is EVERY
         index, at_s = self._catalog.service_index(name), self.now_s()
         if not self._discovery.is_known(name):
@@ -122,7 +123,7 @@ class ServiceBodies:
     def text_of(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> bytes | None:
-        """Return the present bytes of a list, if it can still give them."""
+        """Return a cached list's current bytes, or None if it is outdated."""
         key, index = (name, wanted is EVERY), self._catalog.service_index(name)
         if isinstance(listing, Body) and listing.index != index:
             return None
@@ -134,7 +135,7 @@ class ServiceBodies:
     async def build(self, name: str, wanted: InstanceFilter) -> Body:
         """Return a body that shows at least everything applied before this call.
 
-        Call it if ``at_once`` has none.
+        Call this if ``at_once`` returns None.
         """
         at_s = self.now_s()
         if wanted is not HEALTHY and wanted is not EVERY:
@@ -153,7 +154,10 @@ class ServiceBodies:
         return await asyncio.shield(task)
 
     def _fields(self, wanted: InstanceFilter) -> render.FieldsOf:
-        """Only lists with other instances than healthy ones show causes and drains."""
+        """Choose the renderer.
+
+        Lists of only healthy instances omit causes and drains.
+        """
         if wanted.status is Status.HEALTHY:
             return render.instance_fields
         return self._detailed

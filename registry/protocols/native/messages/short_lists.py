@@ -1,8 +1,8 @@
 """The body of `GET /services/{name}` for a small service, in any second.
 
-Two things change while the service's index stays: the order of the instances rotates
-every second, and renewals move ``last_heartbeat``. Neither needs the whole list to be
-rendered again. The JSON of the instances is kept in one text:
+Two things change while the service's index stays the same: the order of the instances
+rotates every second, and renewals move ``last_heartbeat``. Neither needs the whole list
+to be rendered again. The JSON of the instances is kept in one text:
 
     text     JSON 0 , JSON 1 , JSON 2 ,
     ends            9        20       31
@@ -25,7 +25,7 @@ from registry.protocols.native.messages import render
 from registry.state.catalog.views import Catalog
 from registry.wire.times import time_of
 
-# The instances of a service that is rendered at once: about a millisecond.
+# The largest service that is rendered without pauses. That takes about a millisecond.
 MAX_INSTANCES = 250
 
 # Only the id and the host come before it, and JSON escapes any quote in those.
@@ -63,9 +63,9 @@ class ShortList:
         self._at_s = 0
 
     def body_at(self, at_s: int) -> bytes | None:
-        """Return the body in this second; None if the service is gone or too large.
+        """Return the body for this second, or None if the service is gone or too large.
 
-        It shows all changes. A renewal may show only in the next second.
+        The body includes all changes. A renewal may appear only in the next second.
         """
         catalog, name = self._catalog, self._name
         is_outdated = catalog.view_number(name) != self._view_number and (
@@ -74,12 +74,15 @@ class ShortList:
         if is_outdated and not self._show():
             return None
         self._at_s, text, ends = at_s, self._text, self._ends
-        # Where the first instance of this second begins. For instance 0 it is the end.
+        # The offset of this second's first instance. For instance 0, it is the end.
         cut = ends[at_s % len(ends) - 1] if ends else 0
         return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
 
     def _show(self) -> bool:
-        """Return False, and keep what is shown, if the list is gone or too large."""
+        """Update the text.
+
+        If the list is gone or too large, keep it and return False.
+        """
         view = self._catalog.service(self._name)
         if view is None or len(view.instances) > MAX_INSTANCES:
             return False
@@ -92,7 +95,7 @@ class ShortList:
         return True
 
     def _patch(self, instances: tuple[Instance, ...]) -> bool:
-        """Overwrite the times of heartbeats; False if renewals have changed more."""
+        """Overwrite the heartbeat times. Return False if more than those changed."""
         text, start = bytearray(self._text), 0
         for former, new, end in zip(
             self._instances, instances, self._ends, strict=True
@@ -109,7 +112,7 @@ class ShortList:
         return True
 
     def _render(self, instances: tuple[Instance, ...]) -> bool:
-        # The former instances still live here, so no new one has their identity.
+        # We still reference the former instances, so no new one can reuse their id().
         former = map(id, self._instances)
         places = dict(zip(former, pairwise((0, *self._ends)), strict=True))
         texts, ends, end = [], array("I"), 0

@@ -1,4 +1,4 @@
-"""The bodies that `registry sync` sends, and a sync as answers show it."""
+"""Parses the bodies that `registry sync` sends, and renders syncs for responses."""
 
 import re
 from collections.abc import Mapping
@@ -232,7 +232,7 @@ def _check_link(report: Mapping[str, Any]) -> None:
 def changes(
     body: bytes, warn: Warn = ignore
 ) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...], str]:
-    """Parse a write: its fence, the copies to write, the ids to end, and how."""
+    """Parse a write: the fence, the copies to put, the ids to remove, a crash cause."""
     found = _values(body, _CHANGES, warn)
     fence = (found["term"], found["step"])
     put, remove = found.get("put", ()), found.get("remove", ())
@@ -301,11 +301,11 @@ def copy_of(
 def _remote_copy_of(
     item: Item, datacenter: str, warn: Warn, terms: registration.Terms
 ) -> RegistrationRequest:
-    """The item has the name and the id of its own datacenter."""
+    """Return the registration of a link's copy, from its name and id at the source."""
     if datacenter_of(item.service_id) != datacenter:
         raise invalid("service_id", f"must end with @{datacenter}")
-    # Our own API refuses two things that a source can have: Consul's port 0, and the
-    # tag of an election beside as many others as an instance may have.
+    # A source can have two things that our own API refuses: Consul's port 0, and an
+    # election's tag on top of the maximum number of tags.
     body = dict(item.registration)
     if has_no_port := type(body.get("port")) is int and not body["port"]:
         body["port"] = limits.MIN_PORT

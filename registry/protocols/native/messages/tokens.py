@@ -1,8 +1,8 @@
-"""What the requests about tokens have in their options and bodies.
+"""The options and bodies of requests about tokens.
 
 An entry's fields are read by the rules of the tokens file. A write refuses unknown
-fields and options: a typing error must not make a token last for ever, or remove more
-entries than were meant.
+fields and options: a typo must not make a token last forever, or remove more entries
+than were meant.
 """
 
 import re
@@ -59,7 +59,11 @@ _OVERLAP = Field(
 
 
 def _rows(*names: str) -> Table:
-    """``entry_of`` checks these. A default would make a client clear other rights."""
+    """Return fields that ``entry_of`` checks later.
+
+    Their schemas have no defaults, which would make a generated client clear the other
+    permissions.
+    """
     schemas = ({k: v for k, v in _ENTRY[n].items() if k != "default"} for n in names)
     return [
         Field(name, Kind(lambda value, *_: value, schema), is_required=name == "name")
@@ -116,7 +120,7 @@ def for_audit(sent: dict[str, Any]) -> str:
 
 
 def entry_of(sent: Fields) -> TokenEntry:
-    """Raises InvalidField for a wrong type, but does not judge the values."""
+    """Convert fields to an entry. Checks only their types, and raises InvalidField."""
     given = {name: value for name, value in sent.items() if value is not None}
     try:
         return token_file.convert(given, TokenEntry)
@@ -125,7 +129,7 @@ def entry_of(sent: Fields) -> TokenEntry:
 
 
 def rights_of(sent: Fields) -> Fields:
-    """Return the rights to replace. A ``per_second`` of 0 lifts the limit."""
+    """Return the permissions to replace. A ``per_second`` of 0 lifts the limit."""
     sent = dict(sent)
     if sent.pop(_AS_DISCOVER.name, False):
         if "report" in sent:

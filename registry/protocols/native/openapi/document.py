@@ -1,7 +1,7 @@
 """Builds the OpenAPI 3.1 document from the declarations of the endpoints.
 
-Bodies and parameters bring their schemas along. msgspec derives those of answers from
-their types.
+Bodies and parameters declare their own schemas. msgspec derives the schemas of
+responses from their types.
 """
 
 import http
@@ -109,7 +109,7 @@ def document(subjects: Mapping[str, Sequence[Endpoint]]) -> Schema:
 
 
 def _refused(endpoint: Endpoint) -> Problems:
-    """Return all errors that an endpoint can answer, each once."""
+    """Return all errors that an endpoint can return, each once."""
     kinds = (
         *endpoint.refused,
         *problems.of_path(endpoint.operation),
@@ -253,7 +253,7 @@ def _codes(endpoints: Iterable[Endpoint]) -> Iterator[Schema]:
 
 
 def _answered(endpoints: Iterable[Endpoint]) -> Iterator[type | GenericAlias]:
-    """Yield the types that whole answers have."""
+    """Yield the top-level types of all responses."""
     yield Problem
     for endpoint in endpoints:
         for answer in (endpoint.answer, *endpoint.others.values()):
@@ -262,7 +262,7 @@ def _answered(endpoints: Iterable[Endpoint]) -> Iterator[type | GenericAlias]:
 
 
 def _schemas(endpoints: Iterable[Endpoint]) -> dict[str, Schema]:
-    """Return the schemas of answers, by name."""
+    """Return the schemas of responses, by name."""
     types = dict.fromkeys(_answered(endpoints))
     _, schemas = msgspec.json.schema_components(
         [*types, HealthCounts], ref_template=TEMPLATE

@@ -1,4 +1,4 @@
-"""Renders the OpenAPI document as an HTML page without scripts. Pure.
+"""Renders the OpenAPI document as an HTML page without scripts. No I/O.
 
 All text is escaped, so the document may one day contain text from elsewhere.
 """
@@ -42,7 +42,7 @@ _ENDLESS = 2**62
 
 
 def page(document: Schema) -> str:
-    """Return the page."""
+    """Render the OpenAPI document as HTML."""
     return "\n".join((_HEAD, *_parts(document), "</main>\n</body>\n</html>\n"))
 
 
@@ -113,8 +113,8 @@ def _operation(method: str, path: str, operation: Schema) -> Iterator[str]:
 def _folded(anchor: str, title: str, about: str | None) -> Iterator[str]:
     why = f'<span class="why">{_words(about or "")}</span>'
     yield f"<details><summary>{title}{why}</summary>"
-    # A browser opens the element around the target of a link, but not the target
-    # itself.
+    # A browser expands the <details> that contains a link's target, but not a <details>
+    # that is the target itself.
     yield f'<div class="findings" id="{html.escape(anchor)}">'
 
 

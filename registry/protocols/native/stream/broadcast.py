@@ -2,8 +2,9 @@
 
 A broadcast has everything that has changed since the last one began. It is rendered
 once and written to all streams that want any of it, some of them in each turn of the
-event loop. Changes during a broadcast make up the next one. So a few streams get each
-change at once, while very many get several changes together, and no turn is long.
+event loop. Changes that arrive during a broadcast go into the next one. So with few
+streams, each change is sent immediately. With very many, changes are batched, and no
+turn is long.
 """
 
 import asyncio
@@ -35,17 +36,17 @@ from registry.support.names.remote_names import is_among
 KEEP_ALIVE_S = 15.0
 # How often to check for a silent leader, late links, and services that begin to fail.
 CHECK_EVERY_S = 1.0
-# Streams learn of a leader that is silent for longer. An election ends sooner.
+# Streams are notified if the leader is silent for longer. An election takes less time.
 SILENT_MS = 3_000
 
 _log = structlog.stdlib.get_logger()
 
 
 class Broadcast:
-    """Runs while there are streams.
+    """Sends changes to the streams that are up to date. Runs while there are any.
 
-    Invariant: each stream has all that it wants up to ``at``, or gets it from the
-    broadcast in progress.
+    Invariant: each stream has all the events that it wants up to ``at``, or gets them
+    from the broadcast in progress.
     """
 
     def __init__(
@@ -66,11 +67,11 @@ class Broadcast:
         self._policies = policies
         self._links = LinkNews(context)
         self._members = MemberList(context)
-        # The tag of the members that all streams have been told of.
+        # The tag of the last member list that was sent to the streams.
         self._members_tag = ""
         # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}
-        # The streams that want a service; under None, those that want all.
+        # The streams by the service that they watch. The key None means all services.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
         # How many streams want the services of each other datacenter.
         self._datacenters: Counter[str] = Counter()
@@ -117,7 +118,7 @@ class Broadcast:
             left.set_result(None)
 
     def stop(self) -> None:
-        """Send nothing more, also not to streams that join during the stop."""
+        """Stop sending, even to streams that join during the shutdown."""
         self._is_stopping = True
         if self._running is not None:
             self._running.cancel()
@@ -220,11 +221,11 @@ class Broadcast:
                 stream.write(sign)
 
     async def _send_age(self, *, again: bool) -> None:
-        """Tell streams that the leader is silent, or not any more (I10)."""
+        """Tell streams when the leader goes silent, and when it is back (I10)."""
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
         if not (is_silent or self._has_sent_age):
-            return  # nearly always, and after each change of any service
+            return  # This is the common case, and runs after every change.
         message = age_event(silent_ms if is_silent else 0)
         uninformed = [
             stream
@@ -256,7 +257,7 @@ class Broadcast:
         self._has_late_links = any(stream.late_links for stream in self._present)
 
     async def _send_members(self, *, again: bool) -> None:
-        """``again``: look at all streams, as some may have been full the last time."""
+        """Send a new member list. ``again`` also retries streams that were full."""
         if text := self._members.news_for("" if again else self._members_tag):
             self._members_tag = tag_of(text)
             following = [stream for stream in self._present if stream.members_tag]

@@ -1,16 +1,16 @@
-"""Keeps each stream up to date: by itself while it is behind, then with all others.
+"""Keeps each stream up to date: individually while it is behind, then by broadcast.
 
     start --catch up--> broadcast --its connection is full--> wait until it has drained
           ^                                                                    |
           +--------------------------------------------------------------------+
 
-Nothing is queued for a stream whose connection is full. When that has drained, it gets
-the present state of everything that has changed since. So a stream needs at most the
-memory of its connection's buffers and of one block.
+Nothing is queued for a stream whose connection is full. Once the connection has
+drained, the stream gets the current state of everything that has changed since. So a
+stream needs at most the memory of its connection's buffers and of one block.
 
-A block shows the state at its id. Only after a ``reset`` services may be newer: a whole
-list takes several turns of the event loop, and the next block repeats what has changed
-meanwhile.
+A block shows the state at its id. Only after a ``reset`` can a service be newer than
+that: a whole list takes several turns of the event loop, and the next block repeats
+what has changed meanwhile.
 
 A stream that wants policies gets all of them in its first block and with each
 ``reset``, as its last replica may have been an older version that sent none.
@@ -51,7 +51,7 @@ TOO_OLD = "too_old"
 OTHER_HISTORY = "other_history"
 # How long a client may take to read a full connection.
 SLOW_S = 10.0
-# A stream that has missed no more changes than these never gets a whole list instead.
+# A stream that has missed at most this many changes always gets them, not a whole list.
 FEW_CHANGES = 250
 
 # A block to send: its index, and its events in pieces.
@@ -70,7 +70,7 @@ class Feed:
         since_s: SinceOf = lambda _: None,
         failing: dict[str, None] | None = None,
     ) -> None:
-        """``failing`` gets the services that begin to fail, and is emptied here."""
+        """Others add newly failing services to ``failing``. The broadcast drains it."""
         self._watch = watch
         self._discovery = discovery
         self._source = EventSource(discovery, context.pacer, sees)
@@ -84,7 +84,7 @@ class Feed:
         self._missed_lane = context.pacer.lane("missed changes")
         self._one_at_a_time = asyncio.Lock()
         self._events = 0
-        # How often a stream has got everything.
+        # How many times a stream was sent a whole list.
         self.resets = 0
         # Streams that ended because their clients read too slowly.
         self.slow = 0
@@ -98,10 +98,10 @@ class Feed:
         return self._events + sum([stream.events for stream in self._streams])
 
     async def resume(self, last_id: str, *, deadline_s: float) -> tuple[str, int]:
-        """Return why a client must start from the beginning, or "", and its index.
+        """Return the reason for a reset ("" if none is needed) and the client's index.
 
-        Waits until this replica has reached that index. Raises InvalidField, and like
-        ``Watch.confirm`` if that cannot be found out now.
+        Waits until this replica has reached that index. Raises InvalidField, and the
+        errors of ``Watch.confirm`` if the index cannot be confirmed now.
         """
         if not last_id:
             return START, 0
@@ -115,10 +115,10 @@ class Feed:
         return "", index
 
     async def follow(self, stream: Stream, reset: str = "") -> str:
-        """Send all changes to a stream; return why it must end.
+        """Send all changes to a stream, and return the reason why it must end.
 
-        ``reset``: why it must start from the beginning; if empty, it has everything up
-        to ``stream.at``.
+        ``reset`` is the reason why the stream must start from the beginning. If it is
+        empty, the stream has everything up to ``stream.at``.
         """
         self._streams[stream] = None
         is_first = True
@@ -137,7 +137,7 @@ class Feed:
             self._events += stream.events
 
     async def routing(self, name: str) -> tuple[int, Sequence[bytes]]:
-        """Return what a new stream would say of a service: an index, and JSON."""
+        """Return the index and JSON of what a new stream would get for a service."""
         found = await self._source.routed(name)
         event = await self._policies.event(name, found.policy)
         await self._lane.pause()  # The event is long if thousands of instances start.
@@ -164,10 +164,10 @@ class Feed:
     async def _missed(self, stream: Stream, is_first: bool) -> Pending | None:
         """Return the missed changes.
 
-        The result is None if the changes are forgotten, or they are as many as there
-        are instances. Then a whole list is better, which is rendered once for all
-        streams. One stream at a time, because thousands return together after a network
-        failure, and each needs memory for its events.
+        Return None if the changes are no longer kept, or if there are as many changes
+        as instances. Then a whole list is cheaper, as it is rendered once for all
+        streams. This handles one stream at a time, because thousands reconnect together
+        after a network failure, and each needs memory for its events.
         """
         async with self._one_at_a_time:
             to = self._discovery.index
@@ -176,7 +176,7 @@ class Feed:
                 changes = [c for c in changes if stream.wants(c[1][0])]
             if changes is None or self._is_whole_list_shorter(changes, stream):
                 return None
-            # In the same turn, so that this is the state at ``to``.
+            # No await since ``to`` was read, so this is the state at ``to``.
             policies: PolicyMap = {}
             if stream.wants_policies and is_first:
                 policies = self._policies.wanted_by(stream)
@@ -215,7 +215,7 @@ class Feed:
             for name in sorted(names):
                 for piece in await self._source.whole(name):
                     yield piece
-            # Last, so that they have the addresses that were vacated meanwhile.
+            # Policies come last, so they include addresses that were vacated meanwhile.
             async for event in self._policies.events(policies, skips_defaults=True):
                 yield event
 
@@ -236,7 +236,7 @@ class Feed:
                 await self._drained(stream)
             waiting.append(piece)
             size += len(piece)
-        # Without events, the client learns that it is up to date.
+        # If there are no events, a keep-alive tells the client that it is up to date.
         at = self._id(to)
         stream.write(block(waiting, at) if waiting else keep_alive(at))
 

@@ -9,7 +9,8 @@ from registry.protocols.native.stream.event_text import Block
 from registry.support.names.parts import Part
 from registry.support.names.remote_names import is_among
 
-# Its lifetime is over, so that clients spread over the replicas and renew their tokens.
+# The stream's lifetime is over. It is limited so that clients spread over the replicas
+# and renew their tokens.
 EXPIRED = "expired"
 # This replica stops.
 STOPPING = "stopping"
@@ -32,11 +33,11 @@ class Wire(Protocol):
         """Send a block as soon as possible; never blocks, never raises."""
 
     async def drained(self) -> None:
-        """Wait until it is no longer full, which may never happen."""
+        """Wait until the connection is no longer full, which may never happen."""
 
 
 class Stream:
-    """Invariant: ``wire`` was given all changes of ``names`` up to ``at``."""
+    """A client's stream. ``wire`` has got all changes of ``names`` up to ``at``."""
 
     __slots__ = (
         "_span",
@@ -64,7 +65,7 @@ class Stream:
         datacenters: frozenset[str] = frozenset(),
         part: Part | None = None,
     ) -> None:
-        """``names`` is None for all our services, and those of ``datacenters``.
+        """``names`` is None for all local services plus those of ``datacenters``.
 
         ``part`` then narrows them down. ``at`` is 0 before the first event.
         """
@@ -78,11 +79,11 @@ class Stream:
         self.events = 0
         # Whether the client knows that the leader is silent.
         self.knows_silence = False
-        # The datacenters whose links the client knows not to be current.
+        # The datacenters whose links were reported to the client as stale.
         self.late_links: frozenset[str] = frozenset()
-        # The tag of the members that the client knows; empty if it wants no news.
+        # The tag of the client's member list. Empty if it wants no updates of that.
         self.members_tag = ""
-        # Whether the client may keep the successes of its calls for long.
+        # Whether the client may delay reporting its successful calls.
         self.defers = False
         # Why the stream has ended.
         self.reason = ""
@@ -100,7 +101,7 @@ class Stream:
 
     @asynccontextmanager
     async def lasting(self, seconds: float) -> AsyncIterator[None]:
-        """End the block after so many seconds, or when ``end`` is called."""
+        """End the ``with`` block after this many seconds, or when ``end`` is called."""
         try:
             async with asyncio.timeout(0 if self.reason else seconds) as self._span:
                 yield

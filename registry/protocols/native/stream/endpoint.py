@@ -3,7 +3,8 @@
 Every replica serves it. A client that reconnects, here or elsewhere, sends the last id
 that it has seen. It gets what has changed since, or a ``reset`` and everything.
 
-`GET /services/{name}/routing` has the data of one service's events as a single answer.
+`GET /services/{name}/routing` has the data of one service's events as a single
+response.
 """
 
 import asyncio
@@ -50,19 +51,21 @@ RETRY_MS = (500, 2_500)
 # The size of each buffer of a stream. The kernel's would otherwise grow to megabytes,
 # which count for a container's memory limit, but which ``may_send`` cannot see.
 BUFFER_BYTES = 64 * 1024
-# A connection is full when so many pieces wait for these buffers. With fewer, a burst
-# would put even quick readers out of the broadcast, each to catch up by itself.
+# A connection counts as full when this many pieces are queued for these buffers. With a
+# lower limit, a burst would drop even fast readers from the broadcast, and each would
+# have to catch up individually.
 MAX_WAITING = 32
 
 
 class HttpWire:
-    """Implements ``Wire`` for an answer that has begun, and ``ConnectionListener``."""
+    """Implements ``Wire`` and ``ConnectionListener`` for a response that has begun."""
 
     def __init__(self, request: web.Request, gate: Gate, watchers: Watchers) -> None:
         self._request = request
         self._watchers = watchers
         self._gate = gate
-        # The last tokens that judged the stream; None if there are none, or not yet.
+        # The tokens against which the stream was last authorized. None if the registry
+        # has no tokens, or before the first check.
         self._judged_by: Tokens | None = None
         self._is_refused = False
         self._protocol = request.protocol
@@ -97,13 +100,13 @@ class HttpWire:
             transport.write(block.chunk if self._is_chunked else block.text)
 
     def judge(self) -> None:
-        """End the stream if its token is withdrawn, or gets another part."""
+        """End the stream if its token is revoked, or now covers other services."""
         self._judged_by = self._gate.tokens
         try:
             judge_again(self._request)
             if (stream := self.stream) and not stream.names:
                 self._is_refused |= part_of(self._request) != stream.part
-        except RegistryError:  # The next request learns why.
+        except RegistryError:  # The client gets the error when it reconnects.
             self._is_refused = True
         if self._is_refused:
             self.lost()
@@ -127,7 +130,7 @@ class HttpWire:
 
 
 class EventsApi(Endpoints):
-    """The handlers, and their places in the URL space."""
+    """Handlers for event streams and for `routing`."""
 
     subject = "Finding"
 
@@ -150,7 +153,7 @@ class EventsApi(Endpoints):
         self._feed.stop()
 
     def counters(self) -> dict[str, float]:
-        """Return the numbers that a scrape shows."""
+        """Return the metrics of the streams."""
         return {
             "registry_watch_streams": len(self._feed),
             "registry_watch_events_total": self._feed.events,
@@ -190,7 +193,7 @@ class EventsApi(Endpoints):
         judge_again(request)
         part = None if names else part_of(request)
         if not names and options.PERMITTED.read(request.query):
-            reset = reset or START  # The last stream may have had other rights.
+            reset = reset or START  # The last stream may have had other permissions.
         wire = HttpWire(request, self._context.gate, self._context.watchers)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(
@@ -230,7 +233,7 @@ class EventsApi(Endpoints):
         after="GET /services/{service_name}/policy",
     )
     async def routing(self, request: web.Request) -> web.Response:
-        """It follows a read of the list, so it does not note the caller again."""
+        """Return the policy and instances. The preceding read recorded the caller."""
         context, name = self._context, parameters.ANY_NAME.read(request)
         wanted, deadline_s = options.consistency(request.rel_url), context.deadline_s()
         provenance = await context.discovery.reach(wanted, deadline_s=deadline_s)
@@ -255,7 +258,7 @@ class EventsApi(Endpoints):
 
 
 def _used(request: web.Request, names: Collection[str] | None) -> Collection[str]:
-    """Return the services that a stream makes its client a caller of."""
+    """Return the services for which the stream's client counts as a caller."""
     if (sent := request.headers.get(options.USES.name)) is None:
         return (EVERYTHING,) if names is None else names
     used = {name.strip() for name in sent.split(",")}

@@ -28,9 +28,9 @@ from registry.state.catalog.views import is_listed
 from registry.support.names.leader_tag import LEADER
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
-# What a cached service costs in addition to its text, about.
+# The approximate memory overhead of a cached service.
 ENTRY_BYTES = 500
-# The further instances of an address in one event.
+# The most additional instances at one address that an event includes.
 MAX_OTHERS = 100
 
 # By service: the index of each instance's last change, and its event.
@@ -60,7 +60,7 @@ class EventSource:
         """``sees`` tells whether every client may know of a service."""
         self._sees = sees
         self._discovery = discovery
-        # By service, and whether as JSON: its index, and its events in pieces.
+        # Maps (service, is JSON) to the service's index and its events in pieces.
         self._kept: Cache[tuple[str, bool], tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
@@ -71,8 +71,9 @@ class EventSource:
     async def changed(self, changes: list[Change]) -> Events:
         """Return one event for each changed instance.
 
-        ``changes`` has the oldest first. All events show the moment of the call. A
-        leader comes last, so that its predecessor has lost the tag by then.
+        ``changes`` is ordered oldest first. All events show the state at the time of
+        the call. A service's leader comes last, so that clients first see its
+        predecessor lose the tag.
         """
         discovery = self._discovery
         changes = [change for change in changes if not is_policy(change[1])]
@@ -80,7 +81,7 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        # The tag decides, as a link's copy of a leader is not elected here.
+        # Sort by the tag, because a link's copy of a leader is not elected here.
         instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
@@ -125,7 +126,8 @@ class EventSource:
         instances = discovery.candidates(name, EVERY).instances
         is_panic, policy = discovery.is_panic(name), discovery.policy(name)
         crowds = discovery.crowds(name)
-        await self._lane.pause()  # Thousands of streams may need a service each.
+        # Thousands of streams may each need a different service.
+        await self._lane.pause()
         events = []
         async for instance in self._lane.paced(instances):
             crowd = crowds.get(key_of(instance.registration)) if crowds else None
@@ -154,10 +156,10 @@ class EventSource:
         crowd: Sequence[Instance] | None,
         policy: Policy | None,
     ) -> Sequence[Instance]:
-        """Return the instances that a pick may take instead of a representative.
+        """Return the instances at an address that a pick may prefer to the listed one.
 
-        Of those with the same zone, subsets and tags, it takes only the best. If they
-        are too many, those that a pick without a tag may take come first.
+        Among instances with the same zone, subsets and tags, a pick takes only the
+        best. If there are too many, keep those that a pick without a tag may take.
         """
         if not crowd:
             return ()

@@ -1,8 +1,8 @@
 """Server-sent events (WHATWG HTML, section 9.2), in blocks.
 
 All events for one index form a block, and only the last one has an ``id:``. So a client
-that is cut off in the middle of a block resumes before it. Events are stored without
-the blank line at their end, because the id may follow.
+that is disconnected in the middle of a block resumes before it. Events are stored
+without the blank line at their end, because the id may follow.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -28,7 +28,7 @@ PIECE_BYTES = 32 * 1024
 
 
 class Block:
-    """Bytes for many streams: as they are, and as a chunk of HTTP/1.1."""
+    """Bytes that many streams share, both raw and framed as an HTTP/1.1 chunk."""
 
     __slots__ = ("chunk", "events", "text")
 
@@ -134,7 +134,8 @@ def policy_event(
     """Return the event for a policy. ``starting``: ages in milliseconds, by address."""
     document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
-    # Beside the policy, because any policy changes where released libraries retry.
+    # These fields are outside `policy`, because the presence of any policy changes how
+    # released libraries retry.
     own = policy or DEFAULT
     breaker = msgspec.to_builtins(own.breaker)
     beside = {
@@ -177,9 +178,10 @@ def age_event(age_ms: int) -> Block:
 
 
 def link_event(datacenter: str, age_ms: int) -> Block:
-    """Return the event for the age of a link's copies; 0: the link is current again.
+    """Return the event with the age of a link's copies. 0 means current again.
 
-    The Kubernetes sync of 0.3.0 takes ``age_ms`` in any event for the replica's age.
+    The field is not named ``age_ms``, which the Kubernetes sync of 0.3.0 reads as the
+    replica's age in any event.
     """
     fields = {"datacenter": datacenter, "link_age_ms": age_ms}
     return Block(_event("link", fields) + b"\n")

@@ -10,7 +10,7 @@ from registry.support.names.remote_names import ALL_DATACENTERS
 
 
 class LinkNews:
-    """A stream hears of a link while it gets remote instances or stand-ins from it."""
+    """Sends a link's age to the streams that get its remote instances or stand-ins."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._catalog = context.catalog
@@ -21,7 +21,7 @@ class LinkNews:
         return bool(self._ages(self._catalog.failovers.datacenters()))
 
     def tell(self, stream: Stream, *, again: bool = False) -> None:
-        """Send what the stream does not know yet; ``again``: also the present ages."""
+        """Send changes in staleness. With ``again``, also repeat the current ages."""
         ages = self._ages(self._sources(stream))
         late = frozenset(ages)
         news = late | stream.late_links if again else late ^ stream.late_links
@@ -37,7 +37,7 @@ class LinkNews:
         return stream.datacenters | {source_of(catalog, name) for name in names} - {""}
 
     def _ages(self, datacenters: Iterable[str]) -> dict[str, int]:
-        """Return the milliseconds of each of these links that is not current."""
+        """Return the age in milliseconds of each of these links that is stale."""
         catalog, now_ms = self._catalog, self._clock.wall_ms()
         ages = ((there, link_age_ms(catalog, there, now_ms)) for there in datacenters)
         return {there: age_ms for there, age_ms in ages if age_ms}

@@ -16,7 +16,7 @@ from registry.state.catalog.policies.policy import DEFAULT, Policy, for_callers
 from registry.state.catalog.records import key_of
 
 MAX_CACHED_BYTES = 32 * 1024 * 1024
-# What a cached event costs in addition to its text, about.
+# The approximate memory overhead of a cached event.
 ENTRY_BYTES = 500
 # How long an event with the ages of starting instances is used for further clients.
 AGES_VALID_S = 0.25
@@ -30,7 +30,7 @@ PolicyMap = dict[str, Policy]
 
 
 class PolicySource:
-    """A caller takes the policies at the index of its block, and renders them later."""
+    """Renders policies. A caller snapshots them at its block's index beforehand."""
 
     def __init__(self, context: ReplicaContext, since_s: SinceOf) -> None:
         self._catalog = context.catalog
@@ -77,7 +77,8 @@ class PolicySource:
             stamp = index, others, others and self._catalog.vacated(name)
             if (kept := self._kept.get(name)) is not None:
                 (former, at), until_s, event = kept
-                # By identity, as Python takes the metadata 1 and true for equal.
+                # Compare by identity, because Python treats the metadata 1 and true as
+                # equal.
                 if former is policy and at == stamp and self._clock.now_s() < until_s:
                     return event
             event = await self.render(name, policy)

@@ -1,4 +1,4 @@
-"""Parses a filter into a test of documents. Pure.
+"""Parses a filter into a predicate on documents. No I/O.
 
     filter       all { "or" all }
     all          term { "and" term }
@@ -46,13 +46,13 @@ class Filter:
     """Two filters with the same text are equal."""
 
     text: str
-    # The fields of the document at which its selectors begin.
+    # The top-level fields of the document that the filter's selectors use.
     fields: frozenset[str] = field(compare=False)
     matches: Test = field(compare=False)
 
 
 class _Token(NamedTuple):
-    # A group of ``_TOKEN``, or "end".
+    # The name of a group in ``_TOKEN``, or "end".
     kind: str
     text: str
 
@@ -113,7 +113,7 @@ class _Parser:
         return test
 
     def _take(self, *words: str) -> bool:
-        """Take the next tokens if they are these keywords or signs."""
+        """Consume the next tokens if they are these keywords or symbols."""
         ahead = self._tokens[: -len(words) - 1 : -1]
         if [token.text for token in ahead if token.kind != "text"] != list(words):
             return False

@@ -1,4 +1,4 @@
-"""How long a pattern is with its counts written out: ``a{3}`` is ``aaa``. Pure."""
+"""Measures a regex with its counted repetitions expanded: ``a{3}`` is ``aaa``."""
 
 import re
 
@@ -18,7 +18,7 @@ _TOKEN = re.compile(
 
 
 def written_out_length(pattern: str) -> int:
-    """Return the length of a valid pattern with its counts written out.
+    """Return the length of a valid pattern with its counted repetitions expanded.
 
     A class counts as one character, and so do the two parentheses of a group.
     """
@@ -27,7 +27,7 @@ def written_out_length(pattern: str) -> int:
     for token in _TOKEN.finditer(pattern):
         parts = groups[-1]
         if token["nothing"]:
-            continue  # A count behind this token repeats the part before the token.
+            continue  # A count after this token repeats the part before the token.
         if token["least"]:
             parts[-1] *= max(1, int(token["most"] or token["least"]))
         elif token["repeat"]:

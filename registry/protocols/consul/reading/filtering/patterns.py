@@ -1,11 +1,13 @@
-"""Regular expressions for ``matches``, by RE2, whose syntax Consul has.
+"""Regular expressions for ``matches``. They use RE2, which has Consul's syntax.
 
 Python's ``re`` can take exponential time, and would block the event loop that Raft
-needs. RE2's time grows at most with the length of the text times that of the pattern,
-once its counts are written out. No match can pause, so that length has a limit.
+needs. RE2's time is at most proportional to the length of the text times the length of
+the pattern, with counted repetitions expanded. A match cannot be paused, so the
+expanded length is limited.
 
 A compiled pattern grows while it is used, and a replica keeps thousands of filters. So
-only a bounded cache holds compiled patterns, and a filter looks its own up each time.
+compiled patterns live only in a bounded cache, where a filter looks them up on each
+use.
 """
 
 from collections.abc import Callable
@@ -20,8 +22,8 @@ from registry.protocols.consul.reading.filtering.pattern_length import (
 from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
 from registry.protocols.plain_errors import shown
 
-# The total length of a filter's patterns, with their counts written out. Simple
-# patterns always fit, and so does ``^.{1,255}$``.
+# The maximum total length of a filter's patterns, with counted repetitions expanded.
+# Simple patterns always fit, and so does ``^.{1,255}$``.
 MAX_WRITTEN_OUT = 300
 # The memory of one compiled pattern. When it is used up, RE2 searches more slowly.
 MAX_BYTES = 128 * 1024
@@ -80,5 +82,5 @@ def _explained(message: bytes, pattern: str) -> str:
 
 
 def _encoded(text: str) -> bytes:
-    """The library's own encoding fails on a lone surrogate, which RE2 can match."""
+    """Allow lone surrogates, which RE2 can match but its binding cannot encode."""
     return text.encode(errors="surrogatepass")

@@ -1,4 +1,4 @@
-r"""Keeps the results of the patterns that 0.3.0 accepts. Pure.
+r"""Makes the patterns that 0.3.0 accepted match the same texts under RE2.
 
 These *simple* patterns consist of characters, classes, ``* + ? ^ $ |``, a leading
 ``(?i)``, and groups that are not repeated. Each character or class in them means what
@@ -27,13 +27,13 @@ _PART = re.compile(
 )
 _END = sys.maxunicode + 1
 _NO_CHARACTER = r"^\s\S"
-# An empty group keeps RE2 from merging alternatives into one class. It would take [Kk]
-# for (?i:k) then, and also match the Kelvin sign.
+# An empty group keeps RE2 from merging alternatives into one class. RE2 would then
+# treat [Kk] as (?i:k), and also match the Kelvin sign.
 _APART = "(?:)"
 
 
 def for_re2(pattern: str) -> str:
-    """Return a simple pattern in RE2's terms, and any other pattern unchanged."""
+    """Translate a simple pattern for RE2. Return any other pattern unchanged."""
     body = pattern.removeprefix(_IGNORE_CASE)
     flags = re.ASCII if body == pattern else re.ASCII | re.IGNORECASE
     parts = list(_PART.finditer(body))
@@ -67,6 +67,6 @@ def _listed(atom: str, flags: re.RegexFlag) -> str:
 
 @cache
 def _edges_of_small_letters() -> set[int]:
-    """In a range beyond U+FFFF, some Pythons ignore the case of all letters."""
+    """Return the edges of lowercase letters. Some Pythons fold them beyond U+FFFF."""
     letters = (c for c in map(chr, range(0x1F000)) if c != c.upper())
     return {ord(c) + step for c in letters for step in (0, 1)}
