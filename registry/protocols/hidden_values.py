@@ -132,7 +132,7 @@ def without_moved_secrets(
     checks = list(request.checks)
     for place, check in enumerate(checks):
         if id(check) in moved and not check.is_reported:
-            checks[place] = _of_port(check)
+            checks[place] = _as_port_check(check)
             warn(
                 f"the check {check.id} may hold secrets, so at the new address only"
                 " the port is checked: register the check again"
@@ -179,10 +179,10 @@ def _usable_named(
         if _target(whole, owner) == _target(stored, former) and not lacks_secret(whole):
             return whole
     warn(f"the check {check.id} {_NOT_STORED}")
-    return _of_port(check)
+    return _as_port_check(check)
 
 
-def _of_port(check: NamedCheck) -> NamedCheck:
+def _as_port_check(check: NamedCheck) -> NamedCheck:
     return replace(check, kind="tcp", path="", method="", headers=(), body="")
 
 

@@ -11,7 +11,7 @@ from registry.protocols.frontend import Context, Frontend
 class EurekaFrontend(Frontend):
     def __init__(self, context: Context) -> None:
         self._reads = Reads(context)
-        self._writes = Writes(context, self._reads.id_behind)
+        self._writes = Writes(context, self._reads.resolve_alias)
         context.short_ids.derive(Derivation(stored.short_id_of, stored.may_be_our_id))
 
     async def run(self) -> None:

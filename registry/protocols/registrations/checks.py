@@ -235,8 +235,8 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
             given.setdefault(meant, (name, value))
         else:
             left_out.append(name[:MAX_KIND_LENGTH])
-    as_sent = dict(given)  # ``_aim`` changes ``given``.
-    impossible = _aim(given, checked)
+    as_sent = dict(given)  # ``_set_target`` changes ``given``.
+    impossible = _set_target(given, checked)
     if impossible or sent.get(LENIENT) is True:
         if checked.health_endpoint:
             warn("check does not count: health_endpoint is checked instead")
@@ -287,7 +287,7 @@ def _other_probe(given: _Given, host: str) -> OtherProbe | None:
     places = (given[word][1] for word in ("port", *_TARGETS, "path") if word in given)
     port = next(filter(None, map(_port_in, places)), 0)
     there = Checked(host, port, "")
-    if not port or _aim(given, there):
+    if not port or _set_target(given, there):
         return None
     try:
         check = _parse(there, {n: given[n][1] for n in ("kind", "path") if n in given})
@@ -307,7 +307,7 @@ def _port_in(place: object) -> int:
         return 0
 
 
-def _aim(given: _Given, checked: Checked) -> str:
+def _set_target(given: _Given, checked: Checked) -> str:
     """Set ``kind`` and ``path`` in ``given`` to what the client wants checked.
 
     If the registry cannot check that, return the name of the field with the cause.

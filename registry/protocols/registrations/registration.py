@@ -71,7 +71,7 @@ INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}
 _ONE_TAG = re.compile(r"[^\s,;\[{][^\s,;]*")
 
 # The prefixes of hosts that may be loopback or wildcard addresses.
-_NEAR = ("0", ":", "[", "127.", "l", "L")
+_LOCAL_PREFIXES = ("0", ":", "[", "127.", "l", "L")
 
 _NOT_YET = "does not count until `registry upgrade finalize` has been run"
 
@@ -237,7 +237,7 @@ def _host(value: object, field: str, reading: Registering) -> str:
     host = string(value, field)
     if not is_host(host):
         host = _host_in(host.strip(), field, reading.sent.get("port"))
-    if host.startswith(_NEAR):
+    if host.startswith(_LOCAL_PREFIXES):
         _check_reach(host, field, reading)
     return host
 
@@ -547,6 +547,6 @@ SCHEMA = described(
     "An instance of a service. Sending the same name, host and port again renews it.",
     FIELDS,
 )
-parse_typical = typical(FIELDS, _NEAR)
+parse_typical = typical(FIELDS, _LOCAL_PREFIXES)
 _REQUIRED = frozenset(field.name for field in FIELDS if field.is_required)
 _KNOWN = KnownFields(FIELDS)

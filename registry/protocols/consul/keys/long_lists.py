@@ -63,13 +63,13 @@ def pieces_of_tree(
                 documents.append(pair_document(pair))
             elif separator and (end := pair.key.find(separator, len(prefix))) >= 0:
                 documents.append(folder := pair.key[: end + len(separator)])
-                at = _behind(pairs, folder, at)
+                at = _offset_after(pairs, folder, at)
             else:
                 documents.append(pair.key)
         yield piece_of(documents, is_pretty=form.is_pretty), at
 
 
-def _behind(pairs: list[Pair], folder: str, at: int) -> int:
+def _offset_after(pairs: list[Pair], folder: str, at: int) -> int:
     """Return the first offset from ``at`` on whose key is outside ``folder``."""
     if at == len(pairs) or not pairs[at].key.startswith(folder):
         return at

@@ -85,7 +85,7 @@ class TreeReads:
                 return Stream(headers, self._streamed(tree, rendering), holding)
             if rendering.body:
                 reply = self._reply(rendering, position)
-                again = partial(self._again, prefix, key)
+                again = partial(self._cached_reply, prefix, key)
                 return queries.repeatable(
                     request, reply, (Kind.TREE, prefix, key), self._version, again
                 )
@@ -134,7 +134,7 @@ class TreeReads:
     def _version(self) -> int:
         return self._keys.store.keys_changed_at
 
-    def _again(self, prefix: str, key: Hashable) -> Reply | None:
+    def _cached_reply(self, prefix: str, key: Hashable) -> Reply | None:
         """Return the cached short response, unless its tree has changed."""
         if (tree := self._trees.current(prefix)) is None:
             return None

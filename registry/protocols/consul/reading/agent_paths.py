@@ -70,7 +70,7 @@ class AgentPaths:
         self._catalog = context.catalog
         self._datacenter = context.config.consul.datacenter
         self._lane = context.pacer.lane("Consul agent")
-        self._places = asyncio.Semaphore(MAX_AT_ONCE)
+        self._render_slots = asyncio.Semaphore(MAX_AT_ONCE)
 
     def routes(self) -> list[Route]:
         health, costly = "/v1/agent/health/service", Priority.COSTLY
@@ -92,7 +92,7 @@ class AgentPaths:
         def found(registration: Registration) -> list[Document]:
             checks = documents.checks(entry_of(self._catalog, registration))
             if may(request, Right.REGISTER, registration.name):
-                _define(checks, registration)
+                _add_definitions(checks, registration)
             return checks
 
         return await self._by_id(
@@ -109,7 +109,7 @@ class AgentPaths:
                 entry = machine_entry(self._catalog, record)
                 checks = documents.node_checks(entry, registration.machine[0])
                 if is_within(registration, services):
-                    _define(checks, registration)
+                    _add_definitions(checks, registration)
                 found += checks
         return sorted(found, key=lambda check: _CODES[check["Status"]])
 
@@ -130,7 +130,7 @@ class AgentPaths:
         def rank_of(one: Registration) -> tuple[bool, bool]:
             return may(request, Right.REGISTER, one.name), client.owns(one)
 
-        async with self._place():
+        async with self._render_slot():
             async for registration in self._registrations(request):
                 rank = rank_of(registration)
                 is_own = rank[1]
@@ -146,13 +146,16 @@ class AgentPaths:
                     if best and (rank < best or (rank == best and not is_own)):
                         continue
                     if wanted is None or wanted.matches(document):
-                        texts[key], ranks[key] = _member(request, key, document), rank
+                        texts[key], ranks[key] = (
+                            _json_member(request, key, document),
+                            rank,
+                        )
                     elif is_own:
                         texts[key], ranks[key] = b"", rank
             for document in of_node(request, client):
                 if wanted is None or wanted.matches(document):
                     key = document[id_field]
-                    texts[key] = _member(request, key, document)
+                    texts[key] = _json_member(request, key, document)
             pieces = await _joined(filter(None, texts.values()), self._lane)
         return pieces_response([b"{", *pieces, b"}"], {})
 
@@ -198,7 +201,7 @@ class AgentPaths:
 
     async def _health_by_name(self, request: web.Request) -> web.Response:
         name, status, texts = request.match_info["service_name"], PASSING, []
-        async with self._place():
+        async with self._render_slot():
             async for registration in self._registrations(request, name):
                 document = self._health(registration)
                 status = worst((status, document["AggregatedStatus"]))
@@ -282,18 +285,18 @@ class AgentPaths:
             yield from () if slot is None else slot.ids
 
     @asynccontextmanager
-    async def _place(self) -> AsyncIterator[None]:
+    async def _render_slot(self) -> AsyncIterator[None]:
         """Wait for a slot to render a long response. Raises Overloaded."""
         await self._context.reach()
         try:
-            async with asyncio.timeout(ANSWER_WITHIN_S), self._places:
+            async with asyncio.timeout(ANSWER_WITHIN_S), self._render_slots:
                 yield
         except TimeoutError:
             detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
             raise Overloaded(detail) from None
 
 
-def _define(checks: list[Document], owner: Registration) -> None:
+def _add_definitions(checks: list[Document], owner: Registration) -> None:
     """Fill in the ``Definition`` of the owner's named checks, which come first."""
     for document, check in zip(checks, owner.checks, strict=False):
         document["Definition"] = definition_of(check, owner)
@@ -305,7 +308,7 @@ def _text(request: web.Request, document: Document) -> bytes:
     return bytes(memoryview(orjson.dumps(document, option=option)))
 
 
-def _member(request: web.Request, key: str, document: Document) -> bytes:
+def _json_member(request: web.Request, key: str, document: Document) -> bytes:
     return orjson.dumps(key) + b":" + _text(request, document)
 
 

@@ -134,7 +134,7 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
         kind_of(gone.cause) is CauseKind.DEREGISTERED or client.owns(gone.registration)
     ):
         holder = None
-    if holder is None or _gives_way(holder, service, client):
+    if holder is None or _is_earlier_run(holder, service, client):
         # Replicas of 0.2.0 do not support substitute ids, but do look up the private
         # id.
         return Chosen(scope.id_for(plain, private), plain)
@@ -157,7 +157,7 @@ def _at_its_address(
     return None
 
 
-def _gives_way(holder: Registration, service: SentService, client: Client) -> bool:
+def _is_earlier_run(holder: Registration, service: SentService, client: Client) -> bool:
     """True if another client's registration counts as an earlier run of the service."""
     request = service.request
     if holder.name != request.name or client.is_alone:
@@ -204,7 +204,7 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> IdLookup:
         return IdLookup(plain, is_certain=True)  # The client sent a derived id.
     named = nodes.annotated(scope.catalog, annotations.ID, consul_id)
     derived = (each for each in named if each is not plain)
-    return _of_others(
+    return _choose_candidate(
         _namesakes(scope, consul_id, chain(filter(None, (plain,)), derived)),
         _namesakes(scope, consul_id, nodes.at_host(scope.catalog, client.origin)),
     )
@@ -226,7 +226,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
     if client.is_alone:
         return IdLookup()
     here = nodes.at_host(scope.catalog, client.origin)
-    found = _of_others(
+    found = _choose_candidate(
         filter(None, _owners(scope, check_id)),
         (r for r in here if scope.covers(r.name) and has_check(r, check_id)),
     )
@@ -280,7 +280,7 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
     if client.is_alone:
         return IdLookup()
     here = (r for r in owners if canonical_host(r.host) == client.origin)
-    return _of_others(owners, here)
+    return _choose_candidate(owners, here)
 
 
 def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
@@ -337,7 +337,7 @@ def _namesakes(
             yield found
 
 
-def _of_others(
+def _choose_candidate(
     candidates: Iterable[Registration], at_its_host: Iterable[Registration]
 ) -> IdLookup:
     """Choose the only candidate, or the only candidate at the client's host."""

@@ -31,7 +31,7 @@ async def leave(writer: Writer) -> str:
     """
     writer.rights.permit_any()
     await writer.catch_up()
-    machine, doubt = writer.client.machine, _doubt(writer)
+    machine, doubt = writer.client.machine, _sign_of_life(writer)
     records = [
         r for r in writer.machines().records(machine) if _is_of_agent(r, machine)
     ]
@@ -55,7 +55,7 @@ async def leave(writer: Writer) -> str:
     return doubt
 
 
-def _doubt(writer: Writer) -> str:
+def _sign_of_life(writer: Writer) -> str:
     """Return a reason why the machine's programs may still be running, or "".
 
     This looks at all services. Otherwise a narrow token could make a machine look dead.
@@ -100,7 +100,7 @@ def _services(writer: Writer) -> list[Registration]:
 def _is_due(writer: Writer, records: list[Registration], r: Registration) -> bool:
     """True if a service must be deregistered now, or its checks need a removal time."""
     if _waits_for_checks(writer, records, r):
-        return _ending_soon(r) != r.checks
+        return _checks_with_removal_time(r) != r.checks
     client = writer.client
     if client.node and _passes(writer, r):
         return False  # As in Consul, force-leave spares a machine that is alive.
@@ -123,7 +123,7 @@ def _waits_for_checks(
     )
 
 
-def _ending_soon(service: Registration) -> tuple[NamedCheck, ...]:
+def _checks_with_removal_time(service: Registration) -> tuple[NamedCheck, ...]:
     return tuple(
         replace(check, remove_after_seconds=MIN_REMOVE_AFTER_S)
         for check in service.checks
@@ -139,7 +139,9 @@ async def _end_service(
             return
         if _waits_for_checks(writer, records, before):
             request = changes.with_checks(
-                writer.former(before), _ending_soon(before), rules=writer.catalog.rules
+                writer.former(before),
+                _checks_with_removal_time(before),
+                rules=writer.catalog.rules,
             )
             await writer.store(request, may_replace=before.exclusive, is_change=True)
         else:

@@ -55,7 +55,7 @@ def default_host(request: Request, config: Config) -> str:
     origin, peer = _address_of(request), _peer_of(request)
     # If a proxy names a loopback address, the client is on the proxy's machine.
     for host in ("" if origin == SOCKET else origin, peer):
-        if _is_for_others(host):
+        if _is_reachable_host(host):
             return host
     if own := _own_host(config):
         return own
@@ -67,18 +67,18 @@ def _own_host(config: Config) -> str:
     """Return the host at which other machines reach this replica; empty if unknown."""
     cluster = config.cluster
     peer = cluster.peers.get(cluster.node_id)
-    return _first_for_others(
+    return _first_reachable_host(
         cluster.advertise, peer, cluster.raft_bind, config.bind_address
     )
 
 
 @lru_cache(8)
-def _first_for_others(url: str, *addresses: Address | None) -> str:
+def _first_reachable_host(url: str, *addresses: Address | None) -> str:
     hosts = (urlsplit(url).hostname or "", *(at.host for at in addresses if at))
-    return next(filter(_is_for_others, hosts), "")
+    return next(filter(_is_reachable_host, hosts), "")
 
 
-def _is_for_others(host: str) -> bool:
+def _is_reachable_host(host: str) -> bool:
     return is_host(host) and not is_loopback(host) and not is_wildcard(host)
 
 

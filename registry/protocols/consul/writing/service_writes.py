@@ -79,7 +79,7 @@ async def try_to_register(
         and before.host != canonical_host(request.host)
         and ids.was_replaced(writer.scope, service.consul_id, writer.client)
     ):
-        ending = _ending(writer, before)
+        ending = _takeover_trouble(writer, before)
     await writer.store(request)
     _note(writer, ending)
     if neighbours:
@@ -136,7 +136,7 @@ async def deregister(writer: Writer, consul_id: str) -> None:
         if not displaced:
             raise
         found = displaced[0]
-    ending = _ending(writer, found)
+    ending = _takeover_trouble(writer, found)
     try:
         await writer.end(found)
     except UnknownServiceId as error:
@@ -144,7 +144,7 @@ async def deregister(writer: Writer, consul_id: str) -> None:
     _note(writer, ending)
 
 
-def _ending(writer: Writer, ended: Registration) -> ClientTrouble | None:
+def _takeover_trouble(writer: Writer, ended: Registration) -> ClientTrouble | None:
     """Return a trouble note if the client ends another machine's live registration."""
     client, instance = writer.client, writer.catalog.instance(ended.service_id)
     owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))

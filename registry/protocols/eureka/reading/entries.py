@@ -125,7 +125,7 @@ def entry_of(
 def described(registration: Registration) -> Original:
     """Return what the Eureka client sent, or an equivalent for other registrations."""
     if registration.datacenter:
-        original = _said_at_source(registration)
+        original = _original_of_copy(registration)
     else:
         original = original_of(registration)
     if original is not None:
@@ -148,7 +148,7 @@ def described(registration: Registration) -> Original:
     )
 
 
-def _said_at_source(copy: Registration) -> Original | None:
+def _original_of_copy(copy: Registration) -> Original | None:
     """Return a copy's original data, with its datacenter added to the instance id.
 
     Ids can repeat between datacenters, and clients keep only one instance for each id.

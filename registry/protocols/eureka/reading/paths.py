@@ -75,7 +75,7 @@ class Reads:
         finally:
             self._answers.close()
 
-    async def id_behind(self, request: Request, app: str, alias: str) -> str | None:
+    async def resolve_alias(self, request: Request, app: str, alias: str) -> str | None:
         """Return the id of the only instance that a write with this alias can mean.
 
         If several instances at one address match, return the newest. The others are its

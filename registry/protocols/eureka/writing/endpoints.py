@@ -36,15 +36,15 @@ _FRESH_S = 0.1
 _DOWN, _REGISTER = EurekaStatus.DOWN, Right.REGISTER
 
 # Takes an application and an alias, and returns the id of that instance.
-IdBehind = Callable[[Request, str, str], Awaitable[str | None]]
+ResolveAlias = Callable[[Request, str, str], Awaitable[str | None]]
 
 
 class Writes:
     """The POST, PUT and DELETE paths of one replica."""
 
-    def __init__(self, context: Context, id_behind: IdBehind) -> None:
+    def __init__(self, context: Context, resolve_alias: ResolveAlias) -> None:
         self._context = context
-        self._id_behind = id_behind
+        self._resolve_alias = resolve_alias
         # The arrival time of the heartbeat that was committed last.
         self._renewed_s = -inf
 
@@ -151,7 +151,7 @@ class Writes:
         try:
             await write(self._writer(request, named))
         except UnknownServiceId:
-            meant = await self._id_behind(request, request.match_info["app"], named)
+            meant = await self._resolve_alias(request, request.match_info["app"], named)
             if meant is None:
                 raise
             await write(self._writer(request, meant))

@@ -123,7 +123,7 @@ class BreakerApi(Endpoints):
 def _breaker_of(instance: Instance) -> wire.Breaker:
     """Return an instance's breaker. Without a record it is closed."""
     registration = instance.registration
-    breaker = instance.breaker or _NEVER
+    breaker = instance.breaker or _NEVER_OPENED
     return wire.Breaker(
         service=registration.name,
         service_id=registration.service_id,
@@ -155,4 +155,4 @@ def _until(breaker: Breaker) -> str | None:
     return time_of(breaker.since_ms + lasts_ms) if lasts_ms else None
 
 
-_NEVER = Breaker(BreakerState.CLOSED, BreakerCause.NEVER_OPEN.value, 0, 0)
+_NEVER_OPENED = Breaker(BreakerState.CLOSED, BreakerCause.NEVER_OPEN.value, 0, 0)

@@ -161,10 +161,10 @@ class MachinesApi(Endpoints):
             text = f"no instance that you may register is on {name} now"
             warn(request, f"{text}; the maintenance holds for those that come later")
         services = {each.registration.name for each in covered}
-        await self._tell_of_services(request, word, services)
+        await self._warn_of_services(request, word, services)
         return _written(name, index, instances=len(covered))
 
-    async def _tell_of_services(
+    async def _warn_of_services(
         self, request: web.Request, word: str, covered: Iterable[str]
     ) -> None:
         """Warn of services that a maintenance has emptied, or does not cover."""
@@ -194,12 +194,12 @@ class MachinesApi(Endpoints):
         records = list(filter(is_maintenance, writer.reached(word)))
         ended = await writer.remove(records, deadline_s=deadline_s)
         held = (record for record in machine.records if record.maintenance)
-        _tell_of_staying(request, writer, held, records, "a maintenance", "ends")
+        _warn_of_remaining(request, writer, held, records, "a maintenance", "ends")
         if ended:
-            self._tell_of_syncs(request, machine)
+            self._warn_of_syncs(request, machine)
         return _written(machine.name, self._context.catalog.index, ended=ended)
 
-    def _tell_of_syncs(self, request: web.Request, machine: Machine) -> None:
+    def _warn_of_syncs(self, request: web.Request, machine: Machine) -> None:
         """Warn if copies are listed again while their sync is still not running."""
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         copies = filter(None, (each.registration.copy for each in machine.instances))
@@ -223,7 +223,7 @@ class MachinesApi(Endpoints):
             raise UnknownMachine(f"no machine has a record as {machine.name}")
         records = writer.reached(parameters.MACHINE.read(request))
         removed = await writer.remove(records, deadline_s=deadline_s)
-        _tell_of_staying(
+        _warn_of_remaining(
             request, writer, machine.records, records, "a record", "removes"
         )
         return _written(machine.name, self._context.catalog.index, removed=removed)
@@ -262,7 +262,7 @@ class MachinesApi(Endpoints):
         return as_one(word, found)
 
 
-def _tell_of_staying(
+def _warn_of_remaining(
     request: web.Request,
     writer: MachineWriter,
     seen: Iterable[Record],

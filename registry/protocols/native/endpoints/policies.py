@@ -171,7 +171,7 @@ class PolicyApi(Endpoints):
         name = own_name(request)
         body = await self._context.read_body(request)
         fields = json_object(body)
-        policy, position = _taken(fields, name)
+        policy, position = _policy_in_body(fields, name)
         # Clients of this service will see instances of these services, too.
         permit(request, Right.DISCOVER, *policy.failover)
         self._guard_name(request, name)
@@ -233,7 +233,9 @@ class PolicyApi(Endpoints):
         """Preview a policy. This writes nothing, so any reader of the service may."""
         context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
-        policy, position = _taken(json_object(await context.read_body(request)), name)
+        policy, position = _policy_in_body(
+            json_object(await context.read_body(request)), name
+        )
         headers = age_headers(await context.reach(consistency))
         judge_again(request)
         # The response reveals whether these services have instances.
@@ -377,7 +379,7 @@ def own_name(request: web.Request) -> ServiceName:
     return name
 
 
-def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
+def _policy_in_body(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
     """Return the policy in a body, and the ``position`` that the client sent back.
 
     Raises InvalidPolicy.

@@ -54,7 +54,7 @@ class PrometheusApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._places = asyncio.Semaphore(MAX_AT_ONCE)
+        self._build_slots = asyncio.Semaphore(MAX_AT_ONCE)
         self._lane = context.pacer.lane("prometheus targets")
 
     @Endpoint(
@@ -81,13 +81,13 @@ class PrometheusApi(Endpoints):
             async with asyncio.timeout(
                 max(0.0, deadline_s - self._context.clock.now_s())
             ):
-                await self._places.acquire()
+                await self._build_slots.acquire()
         except TimeoutError as error:
             raise Overloaded("too many lists of targets are being built") from error
         try:
             return await self._listed(request, names, wanted)
         finally:
-            self._places.release()
+            self._build_slots.release()
 
     async def _listed(
         self, request: web.Request, names: frozenset[str] | None, wanted: InstanceFilter

@@ -65,7 +65,7 @@ _GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
 _NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
-class _Thing(NamedTuple):
+class _Item(NamedTuple):
     # The pattern is matched against ``name``. The preview shows ``label``.
     name: str
     label: str
@@ -109,19 +109,19 @@ class PurgeApi(Endpoints):
             if group.count <= MAX_EXAMPLES and shows_names:
                 group.examples.append(label)
 
-        async for thing in self._matching(request, wanted, index):
-            if thing.is_in_use:
-                note("in_use", thing.label)
+        async for item in self._matching(request, wanted, index):
+            if item.is_in_use:
+                note("in_use", item.label)
                 if not wanted.force:
                     continue
-            note("selected", thing.label)
-            if not _is_numbered(thing.name, wanted):
-                note("unnumbered", thing.label)
-            if is_of_services and thing.name not in services:
-                services.add(thing.name)
-                note("services", thing.name)
-                if is_called(catalog, thing.name, now_ms):
-                    note("called", thing.name)
+            note("selected", item.label)
+            if not _is_numbered(item.name, wanted):
+                note("unnumbered", item.label)
+            if is_of_services and item.name not in services:
+                services.add(item.name)
+                note("services", item.name)
+                if is_called(catalog, item.name, now_ms):
+                    note("called", item.name)
         return struct_response(PurgePreview(index, **groups))
 
     @Endpoint(
@@ -138,12 +138,12 @@ class PurgeApi(Endpoints):
         wanted, index = await self._wanted(request), options.index(request)
         clock, removed, cost = self._context.clock, 0, 0
         until_s = clock.now_s() + ROUND_S
-        batch: list[_Thing] = []
-        async for thing in self._matching(request, wanted, index):
-            if thing.is_in_use and not wanted.force:
+        batch: list[_Item] = []
+        async for item in self._matching(request, wanted, index):
+            if item.is_in_use and not wanted.force:
                 continue
-            batch.append(thing)
-            if (cost := cost + thing.cost) >= MAX_IN_GROUP:
+            batch.append(item)
+            if (cost := cost + item.cost) >= MAX_IN_GROUP:
                 removed += await self._remove(batch)
                 batch, cost = [], 0
                 if removed and clock.now_s() >= until_s:
@@ -174,20 +174,20 @@ class PurgeApi(Endpoints):
 
     async def _matching(
         self, request: web.Request, wanted: options.PurgeRequest, index: int
-    ) -> AsyncIterator[_Thing]:
+    ) -> AsyncIterator[_Item]:
         patterns, is_of_services = (wanted.match,), wanted.kind in _OF_SERVICES
-        async for some in self._lane.slices(self._things(request, wanted.kind)):
-            for thing in some:
+        async for some in self._lane.slices(self._items(request, wanted.kind)):
+            for item in some:
                 if (
-                    thing is not None
-                    and matches(patterns, thing.name)
-                    and thing.position >> POSITION_BITS <= index
-                    and not (is_of_services and is_remote(thing.name))
-                    and (not wanted.numbered or _is_numbered(thing.name, wanted))
+                    item is not None
+                    and matches(patterns, item.name)
+                    and item.position >> POSITION_BITS <= index
+                    and not (is_of_services and is_remote(item.name))
+                    and (not wanted.numbered or _is_numbered(item.name, wanted))
                 ):
-                    yield thing
+                    yield item
 
-    def _things(self, request: web.Request, kind: str) -> Iterator[_Thing | None]:
+    def _items(self, request: web.Request, kind: str) -> Iterator[_Item | None]:
         """Yield all items of a kind, with None for those the client may not remove.
 
         Each loop iterates over a copy, because the caller awaits in between.
@@ -201,7 +201,7 @@ class PurgeApi(Endpoints):
                 removal = Deregister(service_id=r.service_id, name=r.name, at_ms=at_ms)
                 label = f"{r.name} at {host_port(r.host, r.port)}"
                 is_alive = self._is_alive(lease, at_ms)
-                yield _Thing(r.name, label, r.generation, is_alive, removal)
+                yield _Item(r.name, label, r.generation, is_alive, removal)
         elif kind == "machines":
             yield from self._machines(at_ms)
         elif kind == "policies":
@@ -211,32 +211,32 @@ class PurgeApi(Endpoints):
                 removal = SetPolicy(
                     name=name, policy=None, expected=at, by=author, at_ms=at_ms
                 )
-                yield _Thing(name, name, at, name in services, removal)
+                yield _Item(name, name, at, name in services, removal)
         elif kind == "expectations":
             for name, one in list(catalog.expectations.by_operator.items()):
                 removal = Expect(name=name, instances=None, at_ms=at_ms)
-                yield _Thing(name, name, one.position, name in services, removal)
+                yield _Item(name, name, one.position, name in services, removal)
         elif kind == "drains":
             for key, drain in catalog.drains.all():
                 removal = Undrain(keys=(key,), cause=UNDRAINED, at_ms=at_ms)
                 label = f"{key[0]} at {host_port(*key[1:])}"
                 is_there = key in catalog.instances.slots
-                yield _Thing(key[0], label, drain.position, is_there, removal)
+                yield _Item(key[0], label, drain.position, is_there, removal)
         elif kind == "keys":
             for pair in context.keys.store.all_pairs():
                 delete = Operation(Verb.DELETE_IF, pair.key, position=pair.modified_at)
                 removal = Transact(operations=(delete,))
                 is_locked = bool(pair.session_id)
-                yield _Thing(pair.key, pair.key, pair.created_at, is_locked, removal)
+                yield _Item(pair.key, pair.key, pair.created_at, is_locked, removal)
         elif kind == "sessions":
             yield from self._sessions(request)
         else:
             for lock, held in list(context.locks.store.sessions.items()):
                 removal = BreakLock(name=lock, fence=held.created_at, at_ms=at_ms)
                 is_renewed = held.renewed_at > held.created_at
-                yield _Thing(lock, lock, held.created_at, is_renewed, removal)
+                yield _Item(lock, lock, held.created_at, is_renewed, removal)
 
-    def _machines(self, at_ms: int) -> Iterator[_Thing | None]:
+    def _machines(self, at_ms: int) -> Iterator[_Item | None]:
         catalog = self._context.catalog
         for lease in list(catalog.instances.leases.values()):
             if not (r := lease.registration).is_machine:
@@ -248,9 +248,9 @@ class PurgeApi(Endpoints):
                 for name in map(host_value, r.machine)
             )
             removal = Deregister(service_id=r.service_id, name=r.name, at_ms=at_ms)
-            yield _Thing(r.machine[0], r.machine[0], r.generation, is_used, removal)
+            yield _Item(r.machine[0], r.machine[0], r.generation, is_used, removal)
 
-    def _sessions(self, request: web.Request) -> Iterator[_Thing | None]:
+    def _sessions(self, request: web.Request) -> Iterator[_Item | None]:
         grant, store = judged_grant(request), self._context.keys.store
         client = "" if grant is None or grant.is_admin else grant.name
         writable = (EVERY,) if grant is None else grant.patterns(Right.WRITE_KEYS)
@@ -264,7 +264,7 @@ class PurgeApi(Endpoints):
                 )
                 is_used = bool(held) or one.renewed_at > one.created_at
                 label = f"{name} ({one.id})"
-                yield _Thing(name, label, one.created_at, is_used, end, 1 + len(held))
+                yield _Item(name, label, one.created_at, is_used, end, 1 + len(held))
             else:
                 yield None
 
@@ -284,10 +284,10 @@ class PurgeApi(Endpoints):
         instance = self._context.catalog.instance(r.service_id)
         return instance is not None and instance.status is not Status.UNHEALTHY
 
-    async def _remove(self, batch: list[_Thing]) -> int:
+    async def _remove(self, batch: list[_Item]) -> int:
         """Remove a batch, and dismiss the outages of services that it leaves empty."""
         context, catalog = self._context, self._context.catalog
-        removed = await self._propose([thing.removal for thing in batch])
+        removed = await self._propose([item.removal for item in batch])
         at_ms, dismissals = context.clock.wall_ms(), []
         ended = {t.removal.name for t in batch if isinstance(t.removal, Deregister)}
         for name in filter(None, ended):

@@ -58,14 +58,14 @@ PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
 # The cache size for the rendered plain picks of all services, and the overhead of each
 # pick besides its body.
-MAX_ROTAS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
+MAX_ROTATIONS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
 # Recheck a cached rotation this often: instances can be skipped, or get trial calls,
 # without a change of their service's index.
 PLAIN_FOR_S = 0.1
 
 
 @dataclass(slots=True)
-class _Rota:
+class _Rotation:
     """A service's round-robin rotation at one index, with lazily rendered replies."""
 
     index: int
@@ -86,7 +86,9 @@ class RouteApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._rotas: Cache[str, _Rota] = Cache(MAX_ROTAS_BYTES, keeps_newest=True)
+        self._rotations: Cache[str, _Rotation] = Cache(
+            MAX_ROTATIONS_BYTES, keeps_newest=True
+        )
 
     @Endpoint(
         "GET /route/{service_name}",
@@ -119,7 +121,7 @@ class RouteApi(Endpoints):
             headers[PICK_HEADER] = picked.lease.pick
         if query:
             known = self._context.discovery.candidates(name, EVERY).instances
-            options.doubt_filters(query, known, partial(warn, request))
+            options.warn_of_ignored_filters(query, known, partial(warn, request))
         elif not picked.failover_from:
             source = Source(
                 (self, name), lambda: None, partial(self._pick_plainly, name)
@@ -216,33 +218,41 @@ class RouteApi(Endpoints):
 
     def _pick_plainly(self, name: str) -> Reply | None:
         """Return the next round-robin pick, or None if the full picker is needed."""
-        context, rota = self._context, self._rotas.get(name)
+        context, rotation = self._context, self._rotations.get(name)
         index, now_s = context.discovery.service_index(name), context.clock.now_s()
-        if rota is None or rota.index != index or now_s >= rota.until_s:
+        if rotation is None or rotation.index != index or now_s >= rotation.until_s:
             pool = context.picker.plain(name)
             if pool is None or pool.index != index:
                 return None
-            if rota is None or rota.index != index:
+            if rotation is None or rotation.index != index:
                 # The first pick must differ between replicas, and after each eviction.
                 last = (
-                    rota.turn if rota else int(context.random() * len(pool.instances))
+                    rotation.turn
+                    if rotation
+                    else int(context.random() * len(pool.instances))
                 )
-                rota = _Rota(index, pool.instances, last)
-                self._rotas.put(name, rota, rota.size_bytes)
-            rota.until_s = now_s + PLAIN_FOR_S
-        turn = rota.turn = (rota.turn + 1) % len(rota.instances)
+                rotation = _Rotation(index, pool.instances, last)
+                self._rotations.put(name, rotation, rotation.size_bytes)
+            rotation.until_s = now_s + PLAIN_FOR_S
+        turn = rotation.turn = (rotation.turn + 1) % len(rotation.instances)
         context.metrics.observe_pick(name, ROUND_ROBIN)
-        if turn not in rota.replies:
-            picked = context.picker.picked_plainly(name, index, rota.instances[turn])
+        if turn not in rotation.replies:
+            picked = context.picker.picked_plainly(
+                name, index, rotation.instances[turn]
+            )
             # A copy, since orjson's bytes keep its whole buffer.
             body = bytes(memoryview(orjson.dumps(self._document(picked))))
-            rota.replies[turn] = Reply(200, (*_headers(index).items(), JSON_TYPE), body)
-            rota.size_bytes += len(body) + PICK_BYTES
-            self._rotas.touch(name)  # Mark it as used, or its growth could evict it.
-            self._rotas.resize(name, rota.size_bytes)
-        reply = rota.replies[turn]
+            rotation.replies[turn] = Reply(
+                200, (*_headers(index).items(), JSON_TYPE), body
+            )
+            rotation.size_bytes += len(body) + PICK_BYTES
+            self._rotations.touch(
+                name
+            )  # Mark it as used, or its growth could evict it.
+            self._rotations.resize(name, rotation.size_bytes)
+        reply = rotation.replies[turn]
         # The age of a link changes, so those headers are not cached.
-        if rota.instances[turn].registration.datacenter:
+        if rotation.instances[turn].registration.datacenter:
             link = datacenters.link_headers(context, name)
             return Reply(200, (*link.items(), *reply.headers), reply.body)
         return reply

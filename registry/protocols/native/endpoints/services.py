@@ -108,7 +108,7 @@ class ServicesApi(Endpoints):
         name, url = parameters.ANY_NAME.read(request), request.rel_url
         wanted, consistency = options.service_options(url)
         blocking = options.blocking_options(url)
-        asked = "" if wanted is HEALTHY else await self._asked(name, wanted)
+        asked = "" if wanted is HEALTHY else await self._lookup_suffix(name, wanted)
         if blocking and (held := await self._held(request, name, blocking)):
             note(self._context.lookups, request, WATCH + asked, name)
             return held
@@ -134,10 +134,12 @@ class ServicesApi(Endpoints):
             datacenters.asked_for(self._context, request, (name,))
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
-            options.doubt_filters(url.query, known, partial(warn, request))
+            options.warn_of_ignored_filters(url.query, known, partial(warn, request))
         # Do not cache for a client that follows policies: the failover policy decides
         # whether its read counts as a miss.
-        is_cached = consistency is PLAIN and not follows and self._lasts(name, blocking)
+        is_cached = (
+            consistency is PLAIN and not follows and self._is_cacheable(name, blocking)
+        )
         is_cached &= asked != UNMATCHED
         if is_unchanged(request.headers.get("If-None-Match"), headers.get("ETag")):
             short = self._bodies.short_list(name, wanted) if is_cached else None
@@ -153,7 +155,7 @@ class ServicesApi(Endpoints):
         source = self._source(name, wanted, body.short or body) if is_cached else None
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
-    async def _asked(self, name: str, wanted: InstanceFilter) -> str:
+    async def _lookup_suffix(self, name: str, wanted: InstanceFilter) -> str:
         """Return the suffix for the recorded lookup: its tags, or ``UNMATCHED``.
 
         A lookup is unmatched if the service is failed over, and no instance fits the
@@ -170,7 +172,7 @@ class ServicesApi(Endpoints):
                 return UNMATCHED
         return with_tags("", wanted.tags)
 
-    def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
+    def _is_cacheable(self, name: str, asked: options.Blocking | None) -> bool:
         """True if a read may be cached: its service is known, and it does not block."""
         discovery, watch = self._context.discovery, self._context.watch
         may_wait = asked is not None and not watch.has_changed(name, asked.index)

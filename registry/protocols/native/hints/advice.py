@@ -94,11 +94,11 @@ def warn_of_options(request: Request, operation: str) -> None:
                 _warn_of_unknown(request, option, options, operation)
         elif found.if_empty and not value:
             warn(request, f"{option[:MAX_SHOWN_CHARS]} is empty: {found.if_empty}")
-        elif doubt := _doubt(value):
+        elif doubt := _suspicious_value(value):
             warn(request, f"{option[:MAX_SHOWN_CHARS]}{doubt}")
 
 
-def _doubt(value: str) -> str:
+def _suspicious_value(value: str) -> str:
     """Return what is suspicious about an option's value, or "" if nothing is."""
     if value in NO_VALUES:
         return f" is {value}: a variable has no value"

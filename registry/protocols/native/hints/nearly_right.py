@@ -42,7 +42,7 @@ def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
     """Return the corrected request. Call this before anything has used the request."""
     url = request.rel_url
     path = url.raw_path
-    right_path = _right(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
+    right_path = _trimmed_path(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
     if request.method not in READS and WITHOUT_CONTENDER.fullmatch(url.path):
         return request  # Without its slash, a release would break the lock.
     renamed = _renamed(url.query) if url.raw_query_string else None
@@ -60,10 +60,10 @@ def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
 
 def is_right(url: URL) -> bool:
     """True if ``corrected`` would leave a request as it is."""
-    return _right(url.raw_path) == url.raw_path and _renamed(url.query) is None
+    return _trimmed_path(url.raw_path) == url.raw_path and _renamed(url.query) is None
 
 
-def _right(path: str) -> str:
+def _trimmed_path(path: str) -> str:
     """Return the path without a slash, blanks and line breaks at its end.
 
     A line break is there if a script has read the name from a file or a command.

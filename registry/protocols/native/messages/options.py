@@ -166,7 +166,9 @@ def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
     return _CACHED.get(wanted, wanted)
 
 
-def doubt_filters(query: Query, instances: Sequence[Instance], warn: Warn) -> None:
+def warn_of_ignored_filters(
+    query: Query, instances: Sequence[Instance], warn: Warn
+) -> None:
     """Warn of ``env=prod`` where ``metadata.env=prod`` would filter, and so on."""
     for name in _SINGLE_FILTERS:
         if len(query.getall(name, ())) > 1:

@@ -287,11 +287,11 @@ class _Successes(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     are_old: bool = False
 
 
-class _Calm(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+class _SuccessReports(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     reports: Annotated[list[_Successes], msgspec.Meta(max_length=MAX_REPORTS)]
 
 
-_decode_calm = msgspec.json.Decoder(_Calm).decode
+_decode_success_reports = msgspec.json.Decoder(_SuccessReports).decode
 
 
 def successes(body: bytes, content_type: str) -> list[Report]:
@@ -302,7 +302,7 @@ def successes(body: bytes, content_type: str) -> list[Report]:
     if content_type == NDJSON:
         return []
     try:
-        sent = _decode_calm(body)
+        sent = _decode_success_reports(body)
     except msgspec.DecodeError, UnicodeDecodeError:
         return []
     return [

@@ -178,7 +178,7 @@ class ServiceBodies:
                 identity = id(instance)
                 entry = former.get(identity)
                 if entry is None:
-                    entry = (instance, _exact(orjson.dumps(fields(instance))))
+                    entry = (instance, _compact_copy(orjson.dumps(fields(instance))))
                     self.rendered += 1
                 fragments[identity] = entry
                 return entry[1]
@@ -227,7 +227,7 @@ def _serves(body: Body, index: int, at_s: int) -> bool:
     return body.index >= index and body.at_s >= at_s
 
 
-def _exact(text: bytes) -> bytes:
+def _compact_copy(text: bytes) -> bytes:
     """Return a copy for the cache: orjson's own result occupies 4 KiB (measured)."""
     return bytes(memoryview(text))
 

@@ -73,7 +73,7 @@ class Item(msgspec.Struct, frozen=True):
     annotations: object = None
 
 
-def _later(kind: Kind[Any]) -> Kind[object]:
+def _checked_later(kind: Kind[Any]) -> Kind[object]:
     """Return a kind that leaves the check to ``copy_of``."""
     return Kind(lambda value, *_: value, kind.schema)
 
@@ -158,8 +158,8 @@ _ITEM: Table = (
         "If it runs on its sync's machine: the names and addresses of that machine",
     ),
     # Other syncs may send anything here, as version 0.3.0 ignored these fields.
-    Field("status", _later(_STATUS), "For a link: the status at the source"),
-    Field("annotations", _later(_OBJECT), "Of a link: as in `GET /export`"),
+    Field("status", _checked_later(_STATUS), "For a link: the status at the source"),
+    Field("annotations", _checked_later(_OBJECT), "Of a link: as in `GET /export`"),
 )
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
@@ -186,7 +186,9 @@ _NAMES: Table = (
 )
 _PREVIEW: Table = (
     _PUT,
-    Field("identity", _later(_SHORT), "Of a link: the id of the source's cluster"),
+    Field(
+        "identity", _checked_later(_SHORT), "Of a link: the id of the source's cluster"
+    ),
 )
 NAMES_SCHEMA = described("NamesToReserve", "Names for parts of a source.", _NAMES)
 REPORT_SCHEMA = described(

@@ -27,7 +27,7 @@ from registry.protocols.native.stream.event_text import (
     members_event,
     report_event,
 )
-from registry.protocols.native.stream.link_news import LinkNews
+from registry.protocols.native.stream.link_news import LinkAgeSender
 from registry.protocols.native.stream.policy_source import PolicySource
 from registry.replication.context import ReplicaContext
 from registry.support.names.member_list import tag_of
@@ -65,7 +65,7 @@ class Broadcast:
         self._lane = context.pacer.lane("broadcast")
         self._source = source
         self._policies = policies
-        self._links = LinkNews(context)
+        self._links = LinkAgeSender(context)
         self._members = MemberList(context)
         # The tag of the last member list that was sent to the streams.
         self._members_tag = ""

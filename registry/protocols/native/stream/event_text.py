@@ -110,9 +110,11 @@ def instance_event(
     others: Sequence[Instance] = (),
 ) -> bytes:
     """Return the event for an instance's present state. ``index`` is its service's."""
-    fields = _lasting(detailed_fields(instance, drain))
+    fields = _without_heartbeat(detailed_fields(instance, drain))
     if others:
-        fields["others"] = [_lasting(instance_fields(other)) for other in others]
+        fields["others"] = [
+            _without_heartbeat(instance_fields(other)) for other in others
+        ]
     registration, name = instance.registration, instance.registration.name
     if registration.annotations and (protocol := registration.protocol):
         fields["protocol"] = protocol
@@ -120,7 +122,7 @@ def instance_event(
     return _event("instance", head | fields)
 
 
-def _lasting(fields: dict[str, object]) -> dict[str, object]:
+def _without_heartbeat(fields: dict[str, object]) -> dict[str, object]:
     del fields["last_heartbeat"]  # It changes without an event.
     return fields
 

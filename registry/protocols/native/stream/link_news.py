@@ -9,7 +9,7 @@ from registry.replication.context import ReplicaContext
 from registry.support.names.remote_names import ALL_DATACENTERS
 
 
-class LinkNews:
+class LinkAgeSender:
     """Sends a link's age to the streams that get its remote instances or stand-ins."""
 
     def __init__(self, context: ReplicaContext) -> None:
