@@ -62,7 +62,7 @@ def down_names(context: Context, param: Parameter, incomplete: str) -> list[str]
 
 def dismissable_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest ``down_names``, and services that have lost instances."""
-    found = _if_known(context, path_of("states", limit=MAX_OUTAGES), HealthList)
+    found = _ask_or_none(context, path_of("states", limit=MAX_OUTAGES), HealthList)
     states = found.services if found else ()
     names = {*down_names(context, param, incomplete)}
     names.update(one.service_name for one in states if one.can_dismiss)
@@ -72,7 +72,7 @@ def dismissable_names(context: Context, param: Parameter, incomplete: str) -> li
 
 def expected_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest services, including those that are expected but not registered."""
-    found = _if_known(context, "/expectations", Expectations) or Expectations([])
+    found = _ask_or_none(context, "/expectations", Expectations) or Expectations([])
     names = _some((one.service_name for one in found.expectations), incomplete)
     return sorted({*names, *service_names(context, param, incomplete)})
 
@@ -85,10 +85,10 @@ def called_names(context: Context, param: Parameter, incomplete: str) -> list[st
 
 def _outages(context: Context) -> OutageList:
     path = path_of("outages", limit=MAX_OUTAGES)
-    return _if_known(context, path, OutageList) or NO_OUTAGES
+    return _ask_or_none(context, path, OutageList) or NO_OUTAGES
 
 
-def _if_known[T](context: Context, path: str, wanted: type[T]) -> T | None:
+def _ask_or_none[T](context: Context, path: str, wanted: type[T]) -> T | None:
     """GET a path, or return None on failure, as an older replica may lack it."""
     try:
         return _ask(context, path, wanted)
@@ -120,7 +120,9 @@ def drained_names(context: Context, param: Parameter, incomplete: str) -> list[s
     return _instances(context, incomplete, status="draining")
 
 
-def anything_known(context: Context, param: Parameter, incomplete: str) -> list[str]:
+def service_and_instance_names(
+    context: Context, param: Parameter, incomplete: str
+) -> list[str]:
     """Suggest services and instances."""
     services = called_names(context, param, incomplete)
     return services + instance_names(context, param, incomplete)

@@ -48,7 +48,7 @@ OTHER_WORDS = {
     "version": "--version",
 }
 # Maps nouns of other tools, as in `get nodes`, to our commands.
-THINGS = {
+NOUNS = {
     "backup": "snapshot",
     "instance": "services",
     "node": "member",
@@ -60,7 +60,7 @@ THINGS = {
     "svc": "services",
 }
 # Each row lists synonyms. A group of commands has at most a few words of each row.
-SAME = (
+SYNONYMS = (
     ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
     ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
     ("add", "create", "new", "make", "join"),
@@ -144,9 +144,9 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
         other = OTHER_WORDS.get(verb, verb)
         if other in root.commands:
             return _with_command(root, (other, *rest[1:]))
-    if first == "lock" and verb in SAME[0] and "--" not in rest:
+    if first == "lock" and verb in SYNONYMS[0] and "--" not in rest:
         return _with_command(root, ("locks", *rest[1:]))
-    if first == "locks" and verb in ("break", *SAME[1]) and len(rest) > 1:
+    if first == "locks" and verb in ("break", *SYNONYMS[1]) and len(rest) > 1:
         rest = [*rest[1:], "--break"]
     if first in ("status", "doctor") and verb and not verb.startswith("-"):
         # `status` and `doctor` cover the cluster. For one service, suggest `why`.
@@ -166,11 +166,11 @@ def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
     for length in (3, 2):
         if found := OTHER_WORDS.get(" ".join(typed[:length])):
             return (*found.split(), *typed[length:])
-    if len(typed) > 1 and (thing := _thing(root, typed[1])):
+    if len(typed) > 1 and (thing := _command_for_noun(root, typed[1])):
         if thing != "services":
             return (thing, first, *typed[2:])
         typed = (first, *typed[2:])  # Drop the noun, as in `describe service shop`.
-    if thing := _thing(root, first):
+    if thing := _command_for_noun(root, first):
         if thing == "services" or len(typed) > 1:
             return (thing, *typed[1:])
         return (thing, "list")
@@ -179,11 +179,11 @@ def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
     return (*found.split(), *typed[1:]) if found else typed
 
 
-def _thing(root: click.Group, word: str) -> str | None:
+def _command_for_noun(root: click.Group, word: str) -> str | None:
     """Return the command for a noun, in the singular or the plural."""
     one = word.lower().removesuffix("s").replace("policie", "policy")
-    if one in THINGS:
-        return THINGS[one]
+    if one in NOUNS:
+        return NOUNS[one]
     return one if isinstance(root.commands.get(one), click.Group) else None
 
 
@@ -193,7 +193,7 @@ def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line |
     verb = found
     if verb is None:
         for word in rest:
-            if verb := _same(group, word):
+            if verb := _synonym_in(group, word):
                 found = word
                 break
     if verb is None and rest and not rest[0].startswith("-"):
@@ -203,7 +203,7 @@ def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line |
         if not group.invoke_without_command:
             return None
         # `breakers` needs no verb to list the breakers.
-        if others and others[0] in SAME[0]:
+        if others and others[0] in SYNONYMS[0]:
             del others[0]
         if others and not others[0].startswith("-"):
             others.insert(0, "--service")
@@ -217,8 +217,8 @@ def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line |
     return _Line(tuple(words), group.commands[verb], tuple(others))
 
 
-def _same(group: click.Group, word: str) -> str | None:
-    meant = (name for line in SAME if word in line for name in line)
+def _synonym_in(group: click.Group, word: str) -> str | None:
+    meant = (name for line in SYNONYMS if word in line for name in line)
     return next((name for name in meant if name in group.commands), None)
 
 

@@ -217,7 +217,7 @@ def cluster_state(
     advertised = {_known_url(m.http) for m in _members_of(found.values())}
     known = advertised | {one.url for one in found.values()}
     strays = [r for r in asked.values() if r.status is None and r.url not in known]
-    everyone = [*found.values(), *_namesakes(found, asked.values())]
+    everyone = [*found.values(), *_same_id_in_other_clusters(found, asked.values())]
     everyone.sort(key=lambda one: one.node_id)
     replicas = [r for r in everyone if not (r.status and r.status.is_read_replica)]
     readers = _ask_readers(everyone, urls, timeout_s)
@@ -263,7 +263,7 @@ def _ask_readers(
     return tuple(found[name] for name in sorted(found))
 
 
-def _namesakes(
+def _same_id_in_other_clusters(
     found: Mapping[str, Replica], asked: Iterable[Replica]
 ) -> Iterator[Replica]:
     """Return replicas of other clusters whose node id is also in ``found``.

@@ -160,8 +160,10 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
     if is_for_programs():
         return error
     if isinstance(error, Unavailable) and _lacks_leader(error, url):
-        told = Unavailable(f"the cluster has no leader: {error.message}", error.problem)
-        return told.with_hint(f"try: {login_files.command_line('doctor')}")
+        explained = Unavailable(
+            f"the cluster has no leader: {error.message}", error.problem
+        )
+        return explained.with_hint(f"try: {login_files.command_line('doctor')}")
     # The client library's errors do not say how a command gets its token.
     # This also matches the token option for a sync's source.
     is_explained = "-token-file" in error.message
@@ -194,7 +196,7 @@ def _lacks_leader(error: Unavailable, url: str) -> bool:
     urls = list(codes) or parse_urls(url)
     # Skip the replicas that have just failed to respond.
     answering = [one for one in urls if codes.get(one, True)]
-    return _is_leaderless(_look_at(answering, urls))
+    return _is_leaderless(_probe_all(answering, urls))
 
 
 def _require_utf8(name: str, value: object) -> None:
@@ -297,7 +299,7 @@ def waiting_for_cluster(
 
 
 def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
-    found = _look_at(asked, urls)
+    found = _probe_all(asked, urls)
     if _is_leaderless(found):
         text = "a leader: the cluster has none; `registry doctor` says why"
         return Cause(text, is_trouble=True)
@@ -307,7 +309,7 @@ def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
     return Cause(f"{what}; no answer from {listed(silent)}" if silent else what)
 
 
-def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
+def _probe_all(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
     """Get ``GET /cluster`` from each of ``asked``, or a short reason for its failure.
 
     ``urls`` is the user's full list, which decides which replicas get the token.
@@ -325,13 +327,13 @@ def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
 
     pool = ThreadPoolExecutor(MAX_REPLICAS)
     try:
-        looks = {url: pool.submit(look, url) for url in asked}
+        probes = {url: pool.submit(look, url) for url in asked}
     except RuntimeError:  # The command is exiting.
         return {}
     # A request's own timeout does not cover its DNS lookup.
-    wait(looks.values(), LOOK_S)
+    wait(probes.values(), LOOK_S)
     pool.shutdown(wait=False)
-    return {url: one.result() if one.done() else SILENT for url, one in looks.items()}
+    return {url: one.result() if one.done() else SILENT for url, one in probes.items()}
 
 
 def _is_leaderless(found: Mapping[str, JsonAnswer | str]) -> bool:
@@ -420,7 +422,7 @@ def ask(
             tried.append({"url": url, "detail": reason(error, url)})
             repeated = repeated or not isinstance(error, ConnectionRefusedError)
             if isinstance(error, TimeoutError) and url not in silent:
-                found = _look_at(left, urls) if len(left) > 2 else {}
+                found = _probe_all(left, urls) if len(left) > 2 else {}
                 silent |= {url, *(one for one in found if found[one] == SILENT)}
             continue
         answer = JsonAnswer.of(status, content, repeated=repeated, age_ms=age_ms)

@@ -143,7 +143,7 @@ def show(url: str, output: str, *, every: bool) -> None:
         return
     header, document = answer.read(PolicyHeader), policy_of(answer)
     is_default, at = header.default, header.updated_at
-    own = None if every or not is_terminal() else _understood(document)
+    own = None if every or not is_terminal() else _parsed_if_known(document)
     what = f"its own policy, set {f'at {at}' if own is None else ago(at)}"
     say(f"{_name()}: {'all defaults' if is_default else what}")
     if own is None:
@@ -235,14 +235,14 @@ def reset(url: str, output: str) -> None:
     path = path_of("services", _name(), "policy")
     answer = ask(urls, "DELETE", path, has="service_name", read=read)
     # If the request was retried, the first try may have removed the policy.
-    is_in_vain = changed == "false" and not answer.repeated
-    in_vain = f"nothing changed: {_name()} has no policy of its own"
-    if is_in_vain and is_terminal() and output != "json":
-        say(in_vain)
+    is_unchanged = changed == "false" and not answer.repeated
+    unchanged_text = f"nothing changed: {_name()} has no policy of its own"
+    if is_unchanged and is_terminal() and output != "json":
+        say(unchanged_text)
     else:
         _done(answer, output, "all defaults")
-        if is_in_vain:
-            note(f"registry: {in_vain}")
+        if is_unchanged:
+            note(f"registry: {unchanged_text}")
     _warn_if_unknown(urls)
 
 
@@ -551,7 +551,7 @@ def _origin(change: ChangeOfPolicy) -> str:
     return f"{ago(change.at) or 'before'}{f', by {by}' if by else ''}"
 
 
-def _understood(document: Document) -> Policy | None:
+def _parsed_if_known(document: Document) -> Policy | None:
     """Parse a policy. None if it has fields that this version does not know."""
     with suppress(msgspec.ValidationError):
         known = msgspec.convert(document, Policy)

@@ -19,7 +19,7 @@ from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.change import targets
 from registry.commands.change.targets import Target, act, every_option
 from registry.commands.failures import WrongSetting
-from registry.commands.look.service_state import Left, left_of, left_on_host
+from registry.commands.look.service_state import Impact, impact_of, impact_on_host
 from registry.commands.printing.output import print_result, say
 from registry.support.names.addresses import split_host_port
 from registry.wire.instances import HostWritten, Written
@@ -90,13 +90,13 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
         return answer
 
     done = act(service_id, end, partial(targets.registrations_at, urls), every=every)
-    left = left_of(urls, (target for target, _ in done)).with_callers(urls)
-    _show_done(done, "deregistered", left, as_list=every, output=output)
-    advice = _register_again(left.lost[0]) if left.lost else ""
+    impact = impact_of(urls, (target for target, _ in done)).with_callers(urls)
+    _show_done(done, "deregistered", impact, as_list=every, output=output)
+    advice = _register_again(impact.lost[0]) if impact.lost else ""
     # The registry warns only if the registration was a sync's copy. The user must not
     # register a copy again by hand.
     is_copy = any(answer.texts("warnings") for _, answer in done)
-    left.warn("Its sync brings it back" if is_copy else advice)
+    impact.warn("Its sync brings it back" if is_copy else advice)
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
@@ -136,9 +136,9 @@ def drain(
       registry drain --host 10.0.0.7 --for 30m
     """
     body = {name: v for name, v in (("reason", reason), ("seconds", seconds)) if v}
-    left = _order("drain", body, service_id, host, url, output, every=every)
+    impact = _order("drain", body, service_id, host, url, output, every=every)
     named = ["--host", host] if host else [service_id, *["--all"] * every]
-    left.warn(f"{to_copy('undrain', *map(str, named))} ends the drain")
+    impact.warn(f"{to_copy('undrain', *map(str, named))} ends the drain")
 
 
 @click.command()
@@ -158,8 +158,10 @@ def undrain(
       registry undrain 10.0.0.7:9000
       registry undrain --host 10.0.0.7
     """
-    left = _order("undrain", {}, service_id, host, url, output, every=every)
-    left.warn(f"{to_copy('why', left.lost[0].service)} says why" if left.lost else "")
+    impact = _order("undrain", {}, service_id, host, url, output, every=every)
+    impact.warn(
+        f"{to_copy('why', impact.lost[0].service)} says why" if impact.lost else ""
+    )
 
 
 def _order(
@@ -171,7 +173,7 @@ def _order(
     output: str,
     *,
     every: bool,
-) -> Left:
+) -> Impact:
     """Drain or undrain an instance, named by its id or address, or a whole host."""
     urls = parse_urls(url)
     if bool(instance) == bool(host):
@@ -182,12 +184,12 @@ def _order(
         answer = ask(urls, "POST", path_of("hosts", host, verb), body, has=f"{verb}ed")
         written = answer.read(HostWritten)
         count = written.drained if verb == "drain" else written.undrained
-        left = left_on_host(host, written)
-        left = left.with_callers(urls) if verb == "drain" else left
+        impact = impact_on_host(host, written)
+        impact = impact.with_callers(urls) if verb == "drain" else impact
         say_warnings(answer)
         text = f"{host}: {count} instance{'s' * (count != 1)} {verb}ed"
-        print_result(output, answer.fields() | left.fields(), text)
-        return left
+        print_result(output, answer.fields() | impact.fields(), text)
+        return impact
 
     def order(service_id: str) -> JsonAnswer:
         path = path_of("instances", service_id, verb)
@@ -196,14 +198,14 @@ def _order(
     find = targets.instances_at if verb == "drain" else targets.drained_at
     hint = "; for a host, use --host"
     done = act(instance or "", order, partial(find, urls), every=every, hint=hint)
-    left = left_of(urls, (target for target, _ in done))
-    left = left.with_callers(urls) if verb == "drain" else left
-    _show_done(done, f"{verb}ed", left, as_list=every, output=output)
-    return left
+    impact = impact_of(urls, (target for target, _ in done))
+    impact = impact.with_callers(urls) if verb == "drain" else impact
+    _show_done(done, f"{verb}ed", impact, as_list=every, output=output)
+    return impact
 
 
 def _show_done(
-    done: list[tuple[Target, JsonAnswer]], what: str, left: Left,
+    done: list[tuple[Target, JsonAnswer]], what: str, impact: Impact,
     *, as_list: bool, output: str,
 ) -> None:  # fmt: skip
     for _, answer in done:
@@ -211,7 +213,7 @@ def _show_done(
     bodies = [answer.fields() for _, answer in done]
     fields = {"registrations": bodies} if as_list else bodies[0]
     lines = (f"{target} {what}" for target, _ in done)
-    print_result(output, fields | left.fields(), *lines)
+    print_result(output, fields | impact.fields(), *lines)
 
 
 def say_warnings(answer: JsonAnswer) -> None:

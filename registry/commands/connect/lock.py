@@ -214,7 +214,7 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
         return None if wait_s is None else max(0.0, began_s + wait_s - now_s())
 
     with waiting_for_cluster(urls, f"the lock {options.name}"):
-        if wait_s == 0 or not _has_reader():
+        if wait_s == 0 or not _stderr_is_terminal():
             return await contender.acquire(left_s())
         try:
             return await contender.acquire(0)
@@ -232,7 +232,7 @@ def _not_granted(error: RegistryError, options: _Options) -> int:
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
-        if _has_reader():
+        if _stderr_is_terminal():
             tell(f"{error.detail}; the command was not run")
         return options.held_code
     kind = Unavailable if isinstance(error, NoReplica) else CommandFailed
@@ -299,7 +299,7 @@ async def _first_of(*events: Awaitable[object]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _has_reader() -> bool:
+def _stderr_is_terminal() -> bool:
     """True if stderr is a terminal. Under cron, each line would be sent as mail."""
     return os.isatty(2)
 

@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from registry.client.presence.claim import Details
     from registry.support.outbound.resolver import SystemResolver
 
-LOOK_EVERY_S = 0.1
+POLL_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
 # The limits of the drain time if --drain is not given. Docker kills after 10 s, of
@@ -193,7 +193,7 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
             return await _supervise(command, environ, urls, terms, fields)
 
     with ExitStack() as stack:
-        terms = _terms(voting, stack) if elects else None
+        terms = _election_options(voting, stack) if elects else None
         proxy = OwnProxy(urls, fields["zone"], environ) if has_proxy else None
         # Call this after the proxy's fork, as the proxy sets up its own logging.
         show_warnings()
@@ -203,7 +203,7 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     raise SystemExit(exit_code(code))
 
 
-def _terms(given: dict[str, Any], stack: ExitStack) -> Terms:
+def _election_options(given: dict[str, Any], stack: ExitStack) -> Terms:
     """Read the options of ``--elect``, and make the role file. Raises WrongSetting."""
     name = given.get("role_signal")
     return Terms(
@@ -301,10 +301,10 @@ async def _serve(
                     )
                 )
             if candidacy is not None:
-                standing = asyncio.create_task(
+                campaign = asyncio.create_task(
                     candidacy.run(registry.locks, registration)
                 )
-                after_leaving.push_async_callback(asyncio.wait_for, standing, None)
+                after_leaving.push_async_callback(asyncio.wait_for, campaign, None)
             code = await ended
             was_stopped = candidacy is not None and candidacy.has_stopped_it
             if _is_crash(code, received) and not was_stopped:
@@ -333,7 +333,7 @@ async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None
     until_s = loop.time() + within_s
     await asyncio.wait([ended], timeout=MIN_DRAIN_S)
     while loop.time() < until_s and not ended.done() and not is_idle(port):
-        await asyncio.sleep(LOOK_EVERY_S)
+        await asyncio.sleep(POLL_S)
 
 
 def _is_crash(code: int, received: set[int]) -> bool:
@@ -382,7 +382,7 @@ async def _opens_port(
                 f"registry: port {port} takes no connections at {' or '.join(hosts)};"
                 " registering when it does"
             )
-        await asyncio.wait([ended], timeout=LOOK_EVERY_S)
+        await asyncio.wait([ended], timeout=POLL_S)
     return False
 
 

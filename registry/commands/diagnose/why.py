@@ -13,7 +13,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from registry.client.asking.addresses import path_of
-from registry.commands.arguments.known_names import anything_known
+from registry.commands.arguments.known_names import service_and_instance_names
 from registry.commands.asking.all_replicas import (
     ask_each,
     member_places,
@@ -75,7 +75,7 @@ _AFTER_TIME = re.compile(r"(.*?Z: )(.*)")
 
 
 @click.command()
-@click.argument("query", shell_complete=anything_known)
+@click.argument("query", shell_complete=service_and_instance_names)
 @target_options
 def why(query: str, url: str, output: str) -> None:
     """Say why a service or an instance is listed, or not.
@@ -154,11 +154,13 @@ def _with_causes(answers: Iterable[Why]) -> list[ServiceHealth]:
 def _say_states(
     states: Sequence[ServiceHealth], answer: Why, *, with_advice: bool
 ) -> None:
-    told = {(address_of(one), one.cause or "") for one in answer.instances}
-    told |= {(address_of(one), one.cause) for one in answer.gone[:MAX_GONE]}
+    already_shown = {(address_of(one), one.cause or "") for one in answer.instances}
+    already_shown |= {(address_of(one), one.cause) for one in answer.gone[:MAX_GONE]}
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
-        lines = one.lines(told=told, with_advice=with_advice and len(states) == 1)
+        lines = one.lines(
+            already_shown=already_shown, with_advice=with_advice and len(states) == 1
+        )
         lines.append(f"  last minute: {_calls_text(one.state)}")
         say_problem(lines, colour_of(one.state, one.state.traffic), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
@@ -248,7 +250,9 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
         for one in outages
         if one.text.partition(" ")[0] not in names or one.code == "asked_for"
     ]
-    counts = list(_count_lines(answer, is_said=bool(said), has_outages=bool(outages)))
+    counts = list(
+        _count_lines(answer, has_states=bool(said), has_outages=bool(outages))
+    )
     # Skip the findings about clients: ``merged_lines`` combines those of all replicas.
     known = {*CODES, CLUSTER_REPLACED, TOKEN_REFUSED}
     if counts or machines or said:
@@ -261,7 +265,7 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     represented: set[str] = set()
     about = [*(Finding("machine", machine_line(m)) for m in machines), *healthy]
     if is_terminal():
-        findings, represented = _for_people(answer, [*findings, *about], said)
+        findings, represented = _condensed(answer, [*findings, *about], said)
     else:
         findings = about + findings
     lines += (*counts, *(f"- {_with_advice(one)}" for one in findings))
@@ -283,7 +287,7 @@ def _printable(findings: Iterable[Finding]) -> list[Finding]:
     return [replace(one, text=plain(one.text)) for one in findings]
 
 
-def _count_lines(answer: Why, *, is_said: bool, has_outages: bool) -> Iterator[str]:
+def _count_lines(answer: Why, *, has_states: bool, has_outages: bool) -> Iterator[str]:
     counts, matched = answer.counts, answer.matched
     if matched in ("nothing", "link"):
         return
@@ -293,8 +297,8 @@ def _count_lines(answer: Why, *, is_said: bool, has_outages: bool) -> Iterator[s
         what += f" ({plain(some_of(names, len(names)) if is_terminal() else names)})"
     out = sum(status_word(i.status, i.cause, i.breaker) == "cut off" for i in instances)
     more = f", {out} of them cut off by their breakers" if out else ""
-    is_known = (is_said and matched == "service") or (
-        not total and (is_said or has_outages)
+    is_known = (has_states and matched == "service") or (
+        not total and (has_states or has_outages)
     )
     if not (is_known and is_terminal()):
         yield f"{what}: {counts.healthy} of {total} healthy{more}"
@@ -314,14 +318,14 @@ def _healthy(
     warned = [one.text for one in findings if one.code == "healthy"]
     for one in instances:
         own = f"{address_of(one)} ({_ids(one.service_id, one.client_id)})"
-        is_told = is_terminal() and one.breaker in CUT_OFF
-        is_told = is_told or any(own in text for text in warned)
-        if one.status == "healthy" and not is_told:
+        is_shown = is_terminal() and one.breaker in CUT_OFF
+        is_shown = is_shown or any(own in text for text in warned)
+        if one.status == "healthy" and not is_shown:
             where = _where(one, with_service=with_service)
             yield Finding("healthy", _healthy_line(one, where))
 
 
-def _for_people(
+def _condensed(
     answer: Why, findings: Sequence[Finding], said: Sequence[ServiceHealth]
 ) -> tuple[list[Finding], set[str]]:
     """Remove repeated facts, and group similar findings, for a terminal.

@@ -126,7 +126,7 @@ def _lines(root: click.Command) -> list[str]:
     # In --output=js, the shell completes only "js".
     option = re.match(r"--[^=]+=", typed)
     before = option[0] if option else ""
-    known = len(_known_beginning(line, typed))
+    known = len(_shell_prefix(line, typed))
     texts = [(item.type, f"{before}{item.value}") for item in found]
     return [
         f"{kind}\t{text[known:]}\n" if kind == "plain" else f"{kind}\n"
@@ -135,7 +135,7 @@ def _lines(root: click.Command) -> list[str]:
     ]
 
 
-def _known_beginning(line: str, typed: str) -> str:
+def _shell_prefix(line: str, typed: str) -> str:
     """Return the prefix that the shell sees as earlier words: HOST: of HOST:PORT."""
     if line.split()[-1][:1] in "\"'":
         return ""

@@ -86,8 +86,8 @@ def list_services(
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
                 _show_states(None, found.states, found.outages, limit, wide=wide)
-                told = _what_is_told(found, found.states, is_filtered=is_filtered)
-                text = f"{told}. Only the full list is refused:\n  {error.message}"
+                summary = _partial_summary(found, found.states, is_filtered=is_filtered)
+                text = f"{summary}. Only the full list is refused:\n  {error.message}"
                 raise CommandFailed(text, error.problem) from None
             _say_outages(found, limit)
         raise
@@ -137,7 +137,7 @@ def list_remote(
         note("no link has such a service; `registry sync list` shows the links")
 
 
-def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) -> str:
+def _partial_summary(found: _Problems, states: HealthList, *, is_filtered: bool) -> str:
     """Summarize what was shown to a token that may discover only some services."""
     services = f"the {'matching ' * is_filtered}services that your token may discover"
     if states.left_out:

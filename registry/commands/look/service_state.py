@@ -76,7 +76,7 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
+class Impact:
     """The state of the affected services after a drain or a deregistration."""
 
     # One registration of each service that cannot be called now.
@@ -95,7 +95,7 @@ class Left:
     # to.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
-    def with_callers(self, urls: list[str]) -> Left:
+    def with_callers(self, urls: list[str]) -> Impact:
         """Add the callers of the first few services; stop when a request fails."""
         callers, sent_to = {}, {}
         for name in [*(target.service for target in self.lost), *self.kept][:MAX_NAMED]:
@@ -145,7 +145,7 @@ class Left:
             say(f"registry: {self.unknown}", err=True)
 
 
-def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
+def impact_of(urls: list[str], targets: Iterable[Target]) -> Impact:
     """Check the services of these registrations, which may have ended."""
     lost: list[Target] = []
     seen, failed_over = set(), {}
@@ -165,15 +165,15 @@ def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
         except CommandFailed as error:
             reason = error.message.partition("\n")[0]
             text = f"it is unknown if {service} has a healthy instance now: {reason}"
-            return Left(tuple(lost), unknown=text)
+            return Impact(tuple(lost), unknown=text)
     kept = seen - {target.service for target in lost}
-    return Left(tuple(lost), kept=tuple(sorted(kept)), failed_over=failed_over)
+    return Impact(tuple(lost), kept=tuple(sorted(kept)), failed_over=failed_over)
 
 
-def left_on_host(host: str, answer: HostWritten) -> Left:
+def impact_on_host(host: str, answer: HostWritten) -> Impact:
     """Read the services' state from the response to draining or undraining a host."""
     names, count = answer.none_healthy, answer.none_healthy_count
     if names is UNSET or count is UNSET:
         text = f"it is unknown if the services on {host} have healthy instances now"
-        return Left(unknown=f"{text}: the replica did not say")
-    return Left(tuple(Target("", name) for name in names), count)
+        return Impact(unknown=f"{text}: the replica did not say")
+    return Impact(tuple(Target("", name) for name in names), count)

@@ -141,8 +141,10 @@ def services(
             fields |= {"state": known.state, "outage": outage}
         print_json(fields)
         return
-    is_told = is_terminal() and health not in (None, "unknown")
-    if state and (is_told or health == HealthState.DEGRADED or state.failed_over_to):
+    shows_state = is_terminal() and health not in (None, "unknown")
+    if state and (
+        shows_state or health == HealthState.DEGRADED or state.failed_over_to
+    ):
         say_state(state)
     else:
         say_problem(outage_lines(known))
@@ -157,7 +159,7 @@ def services(
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
     if any(one.separate for one in instances):
         _explain_shared(urls, name)
-    if is_told:  # The state's headline has already given the number of instances.
+    if shows_state:  # The state's headline has already given the number of instances.
         if state and (state.problems or state.others):
             more = "--all shows all instances, and " * bool(state.others and not every)
             note(f"{more}`registry why {name}` says what to do")

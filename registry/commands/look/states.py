@@ -160,20 +160,17 @@ def state_lines(
     *,
     with_callers: bool = True,
     with_advice: bool = False,
-    told: Container[tuple[str, str]] = (),
+    already_shown: Container[tuple[str, str]] = (),
 ) -> list[str]:
-    """Describe a service, without the (address, cause) pairs that ``told`` lists.
-
-    Those are shown elsewhere in the output.
-    """
+    """Describe a service, without the (address, cause) pairs in ``already_shown``."""
     lines = []
     for one in state.problems:
-        is_told = (one.address, one.cause) in told
-        if is_told and one.code == "unhealthy":
+        is_shown = (one.address, one.cause) in already_shown
+        if is_shown and one.code == "unhealthy":
             continue  # The headline already counts the unhealthy instances.
         detail = f" ({one.detail})" if one.detail and is_terminal() else ""
         lines.append(f"problem: {one.text}{detail}")
-        if one.cause and not is_told:
+        if one.cause and not is_shown:
             lines.append(f"  cause: {_joined(one.address, _cause(one.cause))}")
         if with_advice and one.advice:
             lines.append(f"  try: {one.advice}")
@@ -182,7 +179,7 @@ def state_lines(
         advice = ADVICE["service_slow"].format(service=shlex.quote(state.service_name))
         lines += [f"  try: {advice}"] * with_advice
     change = state.last_change
-    if change and (change.address, change.cause) not in told:
+    if change and (change.address, change.cause) not in already_shown:
         what = _joined(change.address, _cause(change.cause))
         lines.append(f"cause: {what} ({plain(ago(change.at))})")
     if (
@@ -259,10 +256,15 @@ class Description(NamedTuple):
     alike: list[str]
 
     def lines(
-        self, *, with_advice: bool = False, told: Container[tuple[str, str]] = ()
+        self,
+        *,
+        with_advice: bool = False,
+        already_shown: Container[tuple[str, str]] = (),
     ) -> list[str]:
         """Describe the service, and name some of the others."""
-        lines = state_lines(self.state, with_advice=with_advice, told=told)
+        lines = state_lines(
+            self.state, with_advice=with_advice, already_shown=already_shown
+        )
         if self.alike:
             names = some_of(self.alike, len(self.alike))
             lines.append(f"  for the same reason: {names}")

@@ -29,10 +29,10 @@ from registry.wire.advice import OTHER_CLUSTER
 from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdding
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
-LOOK_EVERY_S = 0.5
+POLL_S = 0.5
 # Stop waiting once the joining replica has had another cluster's data for this long.
 # The delay allows for an operator who has just restarted it with an empty directory.
-IN_VAIN_S = 3.0
+OTHER_CLUSTER_GRACE_S = 3.0
 
 
 @click.group()
@@ -160,7 +160,11 @@ def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
                 "It joins once that is solved. `registry doctor` on its machine says"
                 f" more; {to_copy('member', 'remove', node_id)} cancels the join"
             )
-            detail = trouble if _is_in_vain(answer) else f"{late}: {trouble}. {later}"
+            detail = (
+                trouble
+                if _is_of_other_cluster(answer)
+                else f"{late}: {trouble}. {later}"
+            )
         raise Unavailable(detail, code="still_joining")
     return answer
 
@@ -170,17 +174,17 @@ def _wait_until_it_votes(
 ) -> JsonAnswer:
     """Poll until the member votes, the deadline passes, or it cannot ever join."""
     now_s = time.monotonic()
-    ends_s, in_vain_s = now_s + wait_s, now_s + IN_VAIN_S
-    while node_id in answer.read(Roster).joining and now_s < min(ends_s, in_vain_s):
-        time.sleep(LOOK_EVERY_S)
+    ends_s, give_up_s = now_s + wait_s, now_s + OTHER_CLUSTER_GRACE_S
+    while node_id in answer.read(Roster).joining and now_s < min(ends_s, give_up_s):
+        time.sleep(POLL_S)
         answer = ask(urls, "PUT", _path(node_id), has="members")
         now_s = time.monotonic()
-        if not _is_in_vain(answer):
-            in_vain_s = now_s + IN_VAIN_S
+        if not _is_of_other_cluster(answer):
+            give_up_s = now_s + OTHER_CLUSTER_GRACE_S
     return answer
 
 
-def _is_in_vain(answer: JsonAnswer) -> bool:
+def _is_of_other_cluster(answer: JsonAnswer) -> bool:
     return answer.read(RosterAfterAdding).trouble_code == OTHER_CLUSTER
 
 

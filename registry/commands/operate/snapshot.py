@@ -194,7 +194,7 @@ def newest(directory: Path) -> None:
     try:
         summary = snapshot_files.inspect(chosen.saved.path)
     except snapshot_files.FileRefused as error:
-        raise _with_former(error, chosen) from None
+        raise _with_older_file_hint(error, chosen) from None
     say(f"{_counts(summary)}, {_about(chosen.saved)}", err=True)
     click.echo(directory / chosen.saved.path.name)
 
@@ -278,7 +278,7 @@ def _choose_newest(directory: Path, command: str) -> Newest:
     return chosen
 
 
-def _with_former(error: Exception, chosen: Newest | None) -> CommandFailed:
+def _with_older_file_hint(error: Exception, chosen: Newest | None) -> CommandFailed:
     """Make the error for a damaged snapshot, with a hint to the next older file."""
     from registry.replication.snapshot_files import FileNewer
 
@@ -413,7 +413,7 @@ def save(
             problem = "does not exist; is its volume mounted?"
         raise WrongSetting(f"{option} needs a directory, and {file} {problem}")
     if is_named:
-        _look_for_former(path, not_first=not_first)
+        _check_not_empty(path, not_first=not_first)
         now = datetime.now(UTC)
         settle = partial(_take_name, path, now)
         path /= backups.name_at(now)
@@ -473,7 +473,7 @@ def _replace(path: Path, _: Path, summary: Summary) -> Path:
     return path
 
 
-def _look_for_former(directory: Path, *, not_first: bool) -> None:
+def _check_not_empty(directory: Path, *, not_first: bool) -> None:
     """Warn of an empty directory, or refuse it: its volume may not be mounted."""
     from registry.replication import backups
 
@@ -645,7 +645,7 @@ def restore(file: Path, directory: Path) -> None:
             say(f"restoring {path.name}, {_about(chosen.saved)}")
         summary = offline.restore(path, directory.absolute())
     except snapshot_files.FileRefused as error:
-        raise _with_former(error, chosen) from None
+        raise _with_older_file_hint(error, chosen) from None
     _print_next_steps(summary, directory)
     _warn_of_others(directory)
 

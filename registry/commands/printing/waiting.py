@@ -66,7 +66,7 @@ def waiting_for(what: str | Callable[[], Cause]) -> Iterator[None]:
     if said is None or is_for_programs():
         yield
         return
-    has_reader = sys.stderr is not None and sys.stderr.isatty()
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()
     began_s = time.monotonic()
     done, writing = threading.Event(), threading.Lock()
 
@@ -77,7 +77,7 @@ def waiting_for(what: str | Callable[[], Cause]) -> Iterator[None]:
                 return
             cause = Cause(what) if isinstance(what, str) else what()
             done.wait(at_s - time.monotonic())
-            if cause.is_trouble or has_reader:
+            if cause.is_trouble or is_terminal:
                 # A closed terminal is no reason to fail.
                 with writing, suppress(OSError):
                     if not done.is_set() and cause.text not in said:

@@ -25,7 +25,7 @@ from registry.wire.cluster import Access, Cluster
 INCONCLUSIVE = Unavailable.exit_code
 NOT_CLEAN = "Some test instances could not be removed. They expire without an alert."
 # The first version whose guard against mass expiry ignores test instances.
-KNOWS_TESTS = (0, 7)
+IGNORES_TESTS_SINCE = (0, 7)
 TOKEN_READ_EACH_S = 1.0
 _PREFIX = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}").fullmatch
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -150,4 +150,4 @@ def run[T](urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]
 
 
 def _is_old(version: str) -> bool:
-    return tuple(map(int, re.findall(r"\d+", version)[:2])) < KNOWS_TESTS
+    return tuple(map(int, re.findall(r"\d+", version)[:2])) < IGNORES_TESTS_SINCE

@@ -241,7 +241,7 @@ def _written(
             raise error.with_hint(f"it may have taken effect; see: {look}") from None
         except CommandFailed as error:
             if error.has_code(CanaryRefused.code):
-                raise _with_way_out(error, traffic, goal) from None
+                raise _with_promote_hint(error, traffic, goal) from None
             if not is_outdated(error):
                 raise
         traffic = service.read()
@@ -259,7 +259,7 @@ def _written(
     )
 
 
-def _with_way_out(
+def _with_promote_hint(
     error: CommandFailed, traffic: ServiceTraffic, goal: Canary
 ) -> CommandFailed:
     """Add a hint that a retired version must be promoted by name to get calls."""

@@ -89,7 +89,7 @@ class Schedule:
     wait_s: float = 0.0
 
     @property
-    def look_s(self) -> float:
+    def poll_s(self) -> float:
         """The time between two polls."""
         return min(LOOK_S, self.every_s / 4)
 
@@ -229,7 +229,7 @@ class Rollout:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
         if self._has_come_up and self._cut_off.is_to_blame(traffic, own, now_s):
-            reason = f"{_lack(traffic, own)}, while the others do fine"
+            reason = f"{_blocker(traffic, own)}, while the others do fine"
             return self.give_up(f"{reason}; {_advice(traffic, own)}", now_s)
         is_missing = not (own.listed or cut_off_by(traffic, own))
         if is_missing and (self._has_come_up or own.instances == own.remote):
@@ -246,19 +246,21 @@ class Rollout:
         if now_s < self._settled_s:
             return Decision(RolloutAction.WAIT, "waiting for the latest figures")
         left_s = schedule.every_s - (age_s - self._up_at_s)
-        lack = _lack(traffic, own)
-        if not lack and left_s <= 0:
+        blocker = _blocker(traffic, own)
+        if not blocker and left_s <= 0:
             return self._advance(traffic, now_s)
         timeout_s = schedule.timeout_s
         # After a crash the verdict stays "unstable" for a while. Extend the timeout, so
         # that one crash does not fail a good version.
         if own.listed and own.verdict == VersionVerdict.UNSTABLE:
             timeout_s += MAX_CRASH_WAIT_S
-        if lack and self._watched_s >= timeout_s:
+        if blocker and self._watched_s >= timeout_s:
             within = f"it could not be judged within {duration(timeout_s)}"
-            return self.give_up(f"{within}: {lack}; {_advice(traffic, own)}", now_s)
+            return self.give_up(f"{within}: {blocker}; {_advice(traffic, own)}", now_s)
         self._in_control_s = now_s
-        return Decision(RolloutAction.WAIT, lack or f"good, {duration(left_s)} to go")
+        return Decision(
+            RolloutAction.WAIT, blocker or f"good, {duration(left_s)} to go"
+        )
 
     def _advance(self, traffic: ServiceTraffic, now_s: float) -> Decision:
         schedule, own = self._schedule, traffic.of(self._schedule.version)
@@ -307,7 +309,7 @@ def _is_running(canary: Canary) -> bool:
     return canary.phase == ReleasePhase.RUNNING and canary.since is not None
 
 
-def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
+def _blocker(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Say why a version cannot pass a step; empty if it can."""
     if cause := cut_off_by(traffic, own):
         return f"{cause} have cut off its instances"

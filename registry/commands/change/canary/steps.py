@@ -95,7 +95,7 @@ class Steps:
             self._rollout.give_up(self._stop_reason, self._now_s())
         return self._rollout.decide(traffic, self._now_s())
 
-    def _look(self) -> Decision:
+    def _poll(self) -> Decision:
         try:
             return self._decide(self._service.read())
         except CommandFailed as error:
@@ -108,12 +108,12 @@ class Steps:
             self._show_step(decision.reason)
         if self._as_json and decision.pct:
             self._ask_for_instances(decision.pct)
-        until_s = self._now_s() + self._schedule.look_s
+        until_s = self._now_s() + self._schedule.poll_s
         while not self._stop_reason and self._now_s() < until_s:
             self._sleep(TICK_S)
         # Roll back without reading first. If our copy is stale, If-Match fails the
         # write.
-        return self._decide(None) if self._stop_reason else self._look()
+        return self._decide(None) if self._stop_reason else self._poll()
 
     def _write(self, decision: Decision) -> Decision:
         service, version = self._service, self._schedule.version
@@ -135,7 +135,7 @@ class Steps:
             if not is_outdated(error):
                 self._show_trouble(error)
         self._sleep(RETRY_S)
-        return self._look()
+        return self._poll()
 
     def _refused(self, decision: Decision, error: CommandFailed) -> Decision:
         if not self._rollout.pct:
@@ -177,7 +177,9 @@ class Steps:
             f"step {number} of {len(steps)}, {pct:g} %" if number else "before step 1"
         )
         # Until the release has begun, the traffic metrics are from an earlier attempt.
-        text = f"{step}: {words.figures(own)}; {state}" if pct else f"{step}: {state}"
+        text = (
+            f"{step}: {words.metrics_text(own)}; {state}" if pct else f"{step}: {state}"
+        )
         # Leave the digits out of the topic, as they change with every poll.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()

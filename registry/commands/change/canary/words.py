@@ -46,7 +46,7 @@ def print_versions(traffic: ServiceTraffic) -> None:
 
 def _basis(one: VersionTraffic) -> Iterator[str]:
     if one.calls and one.period_seconds:
-        yield f"  its row covers {duration(one.period_seconds)}: {figures(one)}"
+        yield f"  its row covers {duration(one.period_seconds)}: {metrics_text(one)}"
     if one.calls and one.compared:
         yield f"  compared, by first tries: {', '.join(one.compared)}"
     yield from (f"  {text}" for text in one.not_compared if text not in one.reason)
@@ -71,7 +71,7 @@ def print_instances(traffic: ServiceTraffic) -> None:
         note(f"{traffic.instances_left_out} instances with fewer errors are not shown")
 
 
-def figures(one: VersionTraffic) -> str:
+def metrics_text(one: VersionTraffic) -> str:
     """Format a text like "120 calls, 2 failed, 9 given up, p95 14ms"."""
     p95 = "" if one.p95_ms is None else f", p95 {_latency(one.p95_ms)}"
     kinds = {"given up": one.given_up, "with 4xx": one.client_errors}

@@ -116,7 +116,9 @@ def apply(
     # Check permissions first: lists omit what the token may not read, and those
     # settings would seem to be missing.
     services = {*wanted.expectations, *wanted.policies, *pruned.services}
-    _demand(_lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys}))
+    _fail_if_lacking(
+        _lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys})
+    )
     found = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
     _refuse_doubtful_removals(wanted, found.changes)
     if "*" in prune and wanted.keys and not pruned.keys:
@@ -125,7 +127,7 @@ def apply(
     found.notes += islice(_unknown_names(urls, found.changes), MAX_UNKNOWN_NAMES)
     lacking = _lacking_to_write(access, found.changes)
     if writes:
-        _demand(lacking)
+        _fail_if_lacking(lacking)
     found.notes += (f"to apply this, {text}" for text in lacking)
     found.notes += (
         f"to record which shares of versions were applied, {text}"
@@ -273,7 +275,7 @@ def _lacking_to_record(access: Access, names: Iterable[str]) -> list[str]:
     )
 
 
-def _demand(lacking: list[str]) -> None:
+def _fail_if_lacking(lacking: list[str]) -> None:
     if lacking:
         detail = "\n  ".join(["nothing was changed", *lacking])
         raise CommandFailed(detail, code=NotPermitted.code)

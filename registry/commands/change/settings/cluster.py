@@ -74,7 +74,7 @@ def _policies(
             detail = "this replica is too old to list policies; upgrade it"
             raise CommandFailed(detail, error.problem) from None
         raise
-    found = {p.service_name: _understood(p) for page in pages for p in page.policies}
+    found = {p.service_name: _parsed_policy(p) for page in pages for p in page.policies}
     return found, all(page.records_applied for page in pages)
 
 
@@ -85,7 +85,7 @@ def _history(urls: list[str], name: str) -> Iterator[PastPolicy]:
         yield PastPolicy(msgspec.convert(routes, Policy), one.is_automatic)
 
 
-def _understood(sent: OwnPolicy) -> StoredPolicy:
+def _parsed_policy(sent: OwnPolicy) -> StoredPolicy:
     with suppress(msgspec.ValidationError):
         policy = msgspec.convert(sent.policy, Policy)
         if differing(full(policy)) == sent.policy:

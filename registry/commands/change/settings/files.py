@@ -86,7 +86,7 @@ class Reader:
         self.mistakes: list[str] = []
         self.has_section = False
         # For each setting, the file that defines it, to report duplicates.
-        self._homes: dict[str, str] = {}
+        self._defined_in: dict[str, str] = {}
 
     def error(self) -> WrongSetting:
         """Return the error that lists the first mistakes."""
@@ -177,9 +177,9 @@ class Reader:
             self._claim(at, f"the key {key}")
 
     def _claim(self, at: Place, what: str) -> None:
-        if what in self._homes:
-            self._wrong(at, f"{what} is also set in {self._homes[what]}")
-        self._homes[what] = self._name
+        if what in self._defined_in:
+            self._wrong(at, f"{what} is also set in {self._defined_in[what]}")
+        self._defined_in[what] = self._name
 
     def _wrong(self, at: Place, cause: str) -> None:
         # Finding the line is slow in a large file, so skip it for mistakes that are not

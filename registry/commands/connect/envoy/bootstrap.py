@@ -417,7 +417,7 @@ def _replicas(settings: EnvoySettings) -> Document:
             "alpn_protocols": ["h2"],
             "validation_context": {
                 **_trusting(settings.ca_pem),
-                "match_typed_subject_alt_names": list(map(_certified, names)),
+                "match_typed_subject_alt_names": list(map(_san_matcher, names)),
             },
         }
         if settings.client_certificate:
@@ -433,7 +433,7 @@ def _trusting(ca_pem: str) -> Document:
     return {"trusted_ca": {"inline_string": ca_pem} if ca_pem else _SYSTEM_CA}
 
 
-def _certified(host: str) -> Document:
+def _san_matcher(host: str) -> Document:
     try:
         kind, name = "IP_ADDRESS", str(ipaddress.ip_address(host))
     except ValueError:

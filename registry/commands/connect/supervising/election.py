@@ -68,31 +68,31 @@ class Election:
 
     async def run(self, locks: Locks, me: Registered) -> None:
         """Take part in the election until the program ends, then release the lead."""
-        standing = asyncio.create_task(self._stand(locks, me))
-        either: list[asyncio.Future[Any]] = [standing, self._program.ended]
+        campaign = asyncio.create_task(self._campaign(locks, me))
+        either: list[asyncio.Future[Any]] = [campaign, self._program.ended]
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
             # The watchdog may have ended the program while this process was stopped.
             if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
                 self.has_stopped_it = True
-            standing.cancel()
-            await asyncio.wait([standing])
+            campaign.cancel()
+            await asyncio.wait([campaign])
             if self._contender is not None:
                 self._contender.lose("the program has ended")
             self._step_down()
             await self.end_program()
             if self._contender is not None and not self._program.has_survivors:
                 await self._contender.release()
-        if not standing.cancelled():
-            standing.result()
+        if not campaign.cancelled():
+            campaign.result()
 
     async def end_program(self) -> None:
         """End any processes that the program has left running."""
         self._program.terminate()
         await self._program.end(within_s=LEFTOVERS_S)
 
-    async def _stand(self, locks: Locks, me: Registered) -> None:
+    async def _campaign(self, locks: Locks, me: Registered) -> None:
         while True:
             self._lost.clear()
             self._contender = contender = locks.contender(

@@ -52,7 +52,7 @@ KILL_SHARE = 5 / 6
 # How long processes may take to end after SIGKILL: the rest of the longest TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
-FIRST_LOOK_S, LOOK_S = 0.005, 0.25
+FIRST_POLL_S, POLL_S = 0.005, 0.25
 # How often to look for new process groups of the program, which need tripwires.
 NEW_GROUPS_S = 0.5
 ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
@@ -141,7 +141,7 @@ class GuardedProgram(Program):
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
         # The program's other groups can be found only if it has its own session.
         if self._terminal is None:
-            self._wire_groups(FIRST_LOOK_S)
+            self._wire_groups(FIRST_POLL_S)
         return True
 
     def lend_terminal(self) -> bool:
@@ -162,10 +162,10 @@ class GuardedProgram(Program):
     async def gone(self) -> None:
         """Wait until no process of the program is left."""
         await asyncio.shield(self.ended)
-        pause_s = FIRST_LOOK_S
+        pause_s = FIRST_POLL_S
         while self.has_processes():
             await asyncio.sleep(pause_s)
-            pause_s = min(LOOK_S, pause_s * 2)
+            pause_s = min(POLL_S, pause_s * 2)
 
     def has_processes(self) -> bool:
         """True if any process of the program is left."""
@@ -298,7 +298,7 @@ class GuardedProgram(Program):
     def _lend_terminal_later(self) -> None:
         """Poll for the terminal, as `fg` sends no signal to a job that is running."""
         if not self.ended.done() and not self.lend_terminal():
-            self._loop.call_later(LOOK_S, self._lend_terminal_later)
+            self._loop.call_later(POLL_S, self._lend_terminal_later)
 
     def _leave_foreground(self, group: int, status: int) -> None:
         if self._terminal is not None and self._terminal.was_lent:

@@ -81,8 +81,8 @@ class Program:
         self._forward(number)
 
     def _forward(self, number: int) -> None:
-        has_got_it = number in TERMINAL_SIGNALS and os.isatty(0)
-        if not has_got_it:
+        was_sent_by_terminal = number in TERMINAL_SIGNALS and os.isatty(0)
+        if not was_sent_by_terminal:
             self.send(number)
 
     def _collect(self) -> None:

@@ -23,7 +23,7 @@ from contextlib import suppress
 
 # How often the watchdog reads the clock. One long ``select`` would not do, as its timer
 # stops while the machine is suspended.
-LOOK_S = 0.1
+POLL_S = 0.1
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
@@ -101,7 +101,7 @@ def _watch(pid: int, until_s: float) -> None:
     rest = b""
     while True:
         has_deadline = pid and until_s < math.inf
-        wait_s = min(LOOK_S, max(0, until_s - now_s())) if has_deadline else None
+        wait_s = min(POLL_S, max(0, until_s - now_s())) if has_deadline else None
         if select.select([0], [], [], wait_s)[0]:
             if not (read := os.read(0, 4096)):
                 break

@@ -45,8 +45,10 @@ async def apply_once(
         raise failures.CommandFailed(str(error)) from None
     finally:
         await target.transport.close()
-    told = {change.copy.service_id for change in changes}
-    others = [one for one in reconciler.known.values() if one.service_id not in told]
+    changed_ids = {change.copy.service_id for change in changes}
+    others = [
+        one for one in reconciler.known.values() if one.service_id not in changed_ids
+    ]
     changes += [Change("self_registered", one) for one in others if one.waiting]
     problems, warnings = reconciler.problems(), [*reconciler.listing.warnings]
     warnings += [f"{c.copy.origin}: {text}" for c in changes for text in c.warnings]

@@ -98,5 +98,9 @@ def _curl_options(url: str, *, has_tokens: bool) -> str:
 
 def _usage(state: ClusterState) -> KeyUsage | None:
     """Return the key store's usage, from the most up-to-date replica."""
-    knowing = [status for status in state.all_statuses if status.key_store is not None]
-    return max(knowing, key=lambda status: status.index).key_store if knowing else None
+    reporting = [
+        status for status in state.all_statuses if status.key_store is not None
+    ]
+    return (
+        max(reporting, key=lambda status: status.index).key_store if reporting else None
+    )

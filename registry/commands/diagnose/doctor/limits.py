@@ -59,14 +59,14 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
         and (use.limit not in _OF_CLUSTER or newest - status.index <= BEHIND_ENTRIES)
     ]
     rows.sort(key=lambda row: (not row[1].filler_kind, -row[1].used / row[1].maximum))
-    told: dict[tuple[str, str], tuple[Cluster, LimitUse]] = {}
+    reported: dict[tuple[str, str], tuple[Cluster, LimitUse]] = {}
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
-        _, first = told.setdefault((where, use.limit), (status, use))
+        _, first = reported.setdefault((where, use.limit), (status, use))
         # Prefer a replica that has seen the leak grow to one that has restarted since.
         if use.looks_like_leak and not first.looks_like_leak:
-            told[where, use.limit] = status, use
-    for (where, _), (status, use) in told.items():
+            reported[where, use.limit] = status, use
+    for (where, _), (status, use) in reported.items():
         yield _finding(where, use, status.degraded)
 
 

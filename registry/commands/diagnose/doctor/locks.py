@@ -13,8 +13,8 @@ CODES = ("locks_delayed",)
 
 def refused_locks(state: ClusterState) -> Iterator[Finding]:
     """Report that a restore currently keeps all locks from being granted."""
-    knowing = [status for status in state.all_statuses if status.locks is not None]
-    newest = max(knowing, key=lambda status: status.index, default=None)
+    reporting = [status for status in state.all_statuses if status.locks is not None]
+    newest = max(reporting, key=lambda status: status.index, default=None)
     if newest is None or (usage := newest.locks) is None:
         return
     if usage.all_delayed:

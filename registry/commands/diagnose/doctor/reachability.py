@@ -311,7 +311,7 @@ def not_asked(state: ClusterState) -> Iterator[Finding]:
         text = f"{listed(closed)}: not asked, as we have {what}"
         yield Finding("not_asked", text, advice)
     refused = {n for n, by in conflicts_of(state).items() if by <= in_use(state)}
-    homeless = [
+    without_url = [
         r.node_id
         for r in state.replicas
         if not r.status and not r.url and r.node_id not in refused
@@ -319,7 +319,7 @@ def not_asked(state: ClusterState) -> Iterator[Finding]:
     unauthenticated = _unauthenticated(state)
     if unknown := [
         node_id
-        for node_id in homeless
+        for node_id in without_url
         if node_id in unauthenticated or _peers_in_contact(state, node_id)
     ]:
         text = f"{listed(unknown)}: not asked, as no address is known"

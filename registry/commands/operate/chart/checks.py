@@ -19,10 +19,10 @@ SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
 # Prefixes of configuration errors that the job ignores. It does not have the replicas'
 # files, and Helm's values do not name them all: a webhook such as Vault's may add some.
-OF_FILES = ("hana.password_file (",)
+FILE_ERRORS = ("hana.password_file (",)
 # These errors are ignored, too, if the replicas get settings from secrets or volumes
 # that the job lacks.
-OF_MISSING_SOURCES = (*OF_FILES, "HANA_ODATA_URL is given")
+MISSING_SOURCE_ERRORS = (*FILE_ERRORS, "HANA_ODATA_URL is given")
 
 
 def check_settings(change: Change) -> None:
@@ -33,7 +33,7 @@ def check_settings(change: Change) -> None:
     try:
         load(os.environ)
     except ConfigMistakes as error:
-        unsure = OF_MISSING_SOURCES if change.has_other_settings else OF_FILES
+        unsure = MISSING_SOURCE_ERRORS if change.has_other_settings else FILE_ERRORS
         mistakes = [one for one in error.mistakes if not one.startswith(unsure)]
         if mistakes and not change.is_forced:
             first = "no replica could start with these settings, so nothing was changed"

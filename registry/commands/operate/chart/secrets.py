@@ -65,7 +65,7 @@ def ensure_certificates(
     for name, hosts in wanted.items():
         if (files := secrets.read(name)) is not None:
             present.append(name)
-            with _blaming(name):
+            with _errors_of_secret(name):
                 if missing := missing_hosts(files, hosts):
                     raise ValueError(
                         f"its certificate does not name {', '.join(missing)}. Delete"
@@ -79,13 +79,13 @@ def ensure_certificates(
             " authority. Bring it back, or create the other certificates yourself"
         )
     signer = ensure(secrets, authority, partial(new_authority, authority))
-    with _blaming(authority):
+    with _errors_of_secret(authority):
         for name, hosts in wanted.items():
             ensure(secrets, name, partial(issue, signer, name, hosts))
 
 
 @contextmanager
-def _blaming(secret: str) -> Iterator[None]:
+def _errors_of_secret(secret: str) -> Iterator[None]:
     try:
         yield
     except ValueError as error:

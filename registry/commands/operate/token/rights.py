@@ -86,15 +86,15 @@ class RefusesExpandedStars(click.Command):
     allow_extra_args = True
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        strange = super().parse_args(ctx, args)
+        extra = super().parse_args(ctx, args)
         if ctx.resilient_parsing:
-            return strange
+            return extra
         file = Path(ctx.params["tokens_file"] or "").name
         if file and any(file in ctx.params[right] for right in (*PER_NAME, *PER_KEY)):
-            strange = [*strange, file]
-        if strange:
+            extra = [*extra, file]
+        if extra:
             raise WrongSetting(
-                f"{strange[0]!r} is no service: write '*' with its quotes, commas"
+                f"{extra[0]!r} is no service: write '*' with its quotes, commas"
                 " between services, and an option of its own for each key"
             )
         return []

@@ -39,7 +39,7 @@ class Launcher:
         self._counts = memoryview(mmap.mmap(-1, 2 * _COUNTER_BYTES)).cast("Q")
         self._hangs = mmap.mmap(-1, 1)
 
-    def obey(self, order: Order) -> Running:
+    def execute(self, order: Order) -> Running:
         """Carry out an order.
 
         Signals are safe: a pid is not reused until we reap it.
@@ -54,7 +54,7 @@ class Launcher:
                 del self._pids[name]
         for program in order.start:
             if program.name not in self._pids:
-                self._pids[program.name] = os.fork() or self._become(program)
+                self._pids[program.name] = os.fork() or self._run_in_fork(program)
         return Running(self._pids, self._counts[True], self._counts[False])
 
     def kill(self, *names: str) -> None:
@@ -67,7 +67,7 @@ class Launcher:
     def kill_all(self) -> None:
         self.kill(*self._pids)
 
-    def _become(self, program: layout.Program) -> NoReturn:
+    def _run_in_fork(self, program: layout.Program) -> NoReturn:
         try:
             os.close(self._lifeline)
             os.dup2(os.open(os.devnull, os.O_RDONLY), _STDIN)
@@ -101,7 +101,7 @@ def main() -> None:
     gc.freeze()  # Otherwise the collector of each fork would copy the shared pages.
     try:
         for line in sys.stdin.buffer:
-            running = launcher.obey(msgspec.json.decode(line, type=Order))
+            running = launcher.execute(msgspec.json.decode(line, type=Order))
             os.write(_STDOUT, msgspec.json.encode(running) + b"\n")
     finally:
         launcher.kill_all()

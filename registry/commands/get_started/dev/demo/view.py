@@ -109,7 +109,7 @@ class DemoView:
             ],
             _keys(),
             [Text(plain(event), "bold"), Text(advice, "cyan")],
-            self._ways_in(width),
+            self._access_lines(width),
         ]
         # The cursor needs a line, too.
         spare = height - 1 - sum(height_of(Group(*one), width) for one in sections)
@@ -171,7 +171,7 @@ class DemoView:
             lines.append(_line(f"{name:11}", coloured, rest))
         return lines
 
-    def _ways_in(self, width: int) -> list[Text]:
+    def _access_lines(self, width: int) -> list[Text]:
         command = f"source {shell_word(self.settings_file)}"
         label = "in another terminal, first: "
         if len(label + command) <= width:
