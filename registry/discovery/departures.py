@@ -1,7 +1,8 @@
-"""Why an address has left the list of a service, as far as the history knows.
+"""Finds out from the history why an address has left a service's list.
 
-A stand-in has no lines in the history. It leaves because its copy has ended or is not
-healthy, or because the failover has ended or has moved to another datacenter.
+A stand-in has no entries in the service's own history. It leaves because its copy has
+ended or is not healthy, or because the failover has ended or has moved to another
+datacenter.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,7 +16,7 @@ from registry.support.names.remote_names import remote_name
 
 
 def departure(catalog: Catalog, key: Key) -> str:
-    """Return the cause; empty if it is no longer known."""
+    """Return why the address left the list, or '' if that is no longer known."""
     history = catalog.history.of(key[0])
     own = _last_at(history, key)
     lines = [own] if own is not None and not own.after else []
@@ -26,7 +27,7 @@ def departure(catalog: Catalog, key: Key) -> str:
 def _of_stand_ins(
     catalog: Catalog, key: Key, history: Sequence[Transition]
 ) -> Iterator[Transition]:
-    """Yield the lines that may have taken a stand-in from an address."""
+    """Yield the history entries that may have removed a stand-in at this address."""
     name, host, port = key
     failover = catalog.failovers.get(name)
     present = "" if failover is None else failover.datacenter

@@ -1,4 +1,4 @@
-"""Keeps the names of services and tokens out of the answers that other tokens read."""
+"""Hides the names of services and tokens from clients that may not see them."""
 
 from collections.abc import Callable
 
@@ -10,17 +10,17 @@ from registry.state.catalog.causes.cause_texts import by_author
 
 HIDDEN_TOKEN = "another client"
 
-# Tells if a reader may know of a service, or of all that a pattern covers.
+# Returns True if a reader may see a service, or every service that a pattern matches.
 Sees = Callable[[str], bool]
 
 
 def sees_all(_name: str) -> bool:
-    """Stands for a client without limits."""
+    """The ``Sees`` function of a client that may see every service."""
     return True
 
 
 def cause_for(cause: str, sees: Sees) -> str:
-    """Return a cause without the name of a service that the client may not know of."""
+    """Return a cause, hiding any service name that the client may not see."""
     found = cause_kinds.successor_in(cause)
     if found is None:
         return cause
@@ -29,10 +29,11 @@ def cause_for(cause: str, sees: Sees) -> str:
 
 
 def token_name_for(name: str, sees: Sees, *, shares_right: bool) -> str:
-    """Return the name of a token, or a substitute if the client may not know it.
+    """Return the name of a token, or a placeholder if the client may not see it.
 
-    A token is often named after its service. Those who share a policy, a lock or a key
-    know each other: ``shares_right`` says that the client may do what the token did.
+    A token is often named after its service, so its name can reveal that service.
+    Clients that share a policy, a lock or a key may see each other's names:
+    ``shares_right`` means that the client has the permission that the token used.
     """
     return name if not name or shares_right or sees(name) else HIDDEN_TOKEN
 
@@ -40,7 +41,7 @@ def token_name_for(name: str, sees: Sees, *, shares_right: bool) -> str:
 def line_for(
     line: Transition, sees: Sees, *, may_set_policy: bool = False
 ) -> Transition:
-    """Return a line of the history, as ``cause_for`` and ``token_name_for`` show it."""
+    """Return a history entry without the names that the client may not see."""
     cause = cause_for(line.cause, sees)
     if (name := cause_kinds.author_in(cause)) is not None:
         shown = token_name_for(name, sees, shares_right=may_set_policy)

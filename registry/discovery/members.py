@@ -1,4 +1,4 @@
-"""The addresses of the members, as this replica tells them to clients."""
+"""The list of member addresses that this replica sends to clients."""
 
 import math
 
@@ -9,7 +9,7 @@ FRESH_S = 0.25
 
 
 class MemberList:
-    """Cheap enough for every request."""
+    """Caches the member list briefly, so that every request can check it."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._view = context.view
@@ -18,7 +18,7 @@ class MemberList:
         self._text = self._tag = ""
 
     def news_for(self, tag: str) -> str:
-        """Return the present list, or "" if the client with this tag has it."""
+        """Return the current list, or "" if the client's tag is up to date."""
         if (now_s := self._now_s()) >= self._fresh_until_s:
             view, self._fresh_until_s = self._view(), now_s + FRESH_S
             urls = (member.advertise for member in view.members)

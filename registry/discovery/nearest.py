@@ -1,8 +1,8 @@
-"""The known names that a mistyped one may have meant, by difflib.
+"""Suggests known names for a mistyped name, using difflib.
 
 A catalog can hold 100,000 names, and difflib takes quadratic time to compare two long
-ones. So its upper bound, which takes linear time, first chooses a few candidates, only
-the beginning of a long name counts, and the search is paced.
+names. So difflib's linear-time upper bound first selects a few candidates, only the
+beginning of a long name is compared, and the search yields to the event loop.
 """
 
 from collections.abc import Iterable
@@ -11,7 +11,7 @@ from heapq import heappush, heappushpop
 
 from registry.limits.budgets.pacer import Lane
 
-# How many names are compared letter by letter.
+# How many candidates get the exact, expensive comparison.
 CANDIDATES = 200
 COMPARED_CHARS = 64
 # As difflib measures it, from 0 to 1.
@@ -57,5 +57,5 @@ def _bonus(one: str, other: str) -> int:
 
 
 def _folded(name: str) -> str:
-    """Leave out what people mistype first: upper case and separators."""
+    """Normalize case and separators, which people mistype most often."""
     return name.casefold().translate(_SEPARATORS)

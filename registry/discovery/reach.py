@@ -1,4 +1,7 @@
-"""What ``destinations`` says about a service's routes, cheap enough for each survey."""
+"""Works out where a service's routes lead, cheaply enough to run for all services.
+
+It applies ``destinations`` to a sample of the instances, and caches the result.
+"""
 
 from collections import Counter
 from collections.abc import Hashable
@@ -24,7 +27,7 @@ from registry.state.catalog.policies.subsets import labels_for, subsets_of
 from registry.state.catalog.records import view_of
 from registry.state.catalog.views import Catalog
 
-# The results of so many services are kept, and each takes about so much memory.
+# How many services the cache holds, and the approximate memory of each entry.
 MAX_KEPT, KEPT_BYTES = 50_000, 600
 
 
@@ -33,23 +36,24 @@ class Gap(Struct, frozen=True, gc=False):
 
     route: Route
     is_for_leader: bool
-    # The service of the policy's failover that takes its calls; empty: they fail.
+    # The failover service that takes the route's calls. Empty if the calls fail.
     taken_by: str
 
 
 class Reach(Struct, frozen=True, gc=False):
-    """Where the calls of a service go, and what they do not reach."""
+    """Where the calls of a service go, and which routes lead to no instance."""
 
-    # The service that gets its ordinary calls: itself or a failover; empty: none.
+    # The service that gets the ordinary calls: this service or a failover service.
+    # Empty if no service gets them.
     taken_by: str
-    # In the order of the routes, so that of ordinary calls is last.
+    # In the order of the routes, so the gap for ordinary calls comes last.
     gaps: tuple[Gap, ...] = ()
     # How many of its own listed instances have a rolled-back or retired version.
     retired: int = 0
 
 
-# Each result with the indexes of its inputs. A restore may repeat an index, so there is
-# one cache for each store of instances, which a restore replaces.
+# Caches each result together with the indexes of its inputs. An index may repeat after
+# a restore, so the caches are keyed by the instance store, which a restore replaces.
 _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
@@ -63,14 +67,15 @@ def policy_matters(catalog: Catalog, name: str) -> bool:
 
 
 def reach_of(catalog: Catalog, name: str) -> Reach:
-    """Return the reach of a service. It reads instances only after a change."""
+    """Return the reach of a service. It is computed again only after a change."""
     if not policy_matters(catalog, name):
         return Reach(name if catalog.counts(name)[1] else "")
     if (kept := _kept.get(catalog.instances)) is None:
         kept = _kept[catalog.instances] = Cache(MAX_KEPT, unit_bytes=KEPT_BYTES)
     policies = catalog.policies
     others = policies.in_force(name).failover
-    # A position stands for each policy, so that no entry keeps a deleted one alive.
+    # Store each policy's position, not the policy, so that the cache does not keep
+    # deleted policies in memory.
     records = [(one, policies.get(one)) for one in (name, *others)]
     services = [(catalog.service_index(one), r and r.position) for one, r in records]
     inputs = services, others and catalog.vacated(name)
@@ -81,7 +86,7 @@ def reach_of(catalog: Catalog, name: str) -> Reach:
 
 
 def is_replaced(catalog: Catalog, name: str) -> bool:
-    """True if all its instances are cut off, and its policy's failover gets the calls.
+    """True if all instances are ejected, and a failover service gets the calls.
 
     Callers that follow policies then make only trial calls to the service.
     """
@@ -112,13 +117,16 @@ def _reach(catalog: Catalog, ours: Callee) -> Reach:
         if taker(destinations(sample, call, lambda _: None)) is None:
             split = sample.split_for(call)
             gaps.append(Gap(split.route, split.is_for_leader, taken_by))
-        if not route.match:  # It takes all remaining calls.
+        if not route.match:  # A route without a match takes all remaining calls.
             break
     return Reach(taken_by, tuple(gaps), _retired(catalog, ours))
 
 
 def _retired(catalog: Catalog, ours: Callee) -> int:
-    """A canary at 0 % is not retired, nor is a version with a route of its own."""
+    """Count the service's own listed instances whose version is retired.
+
+    A canary at 0 % is not retired, nor is a version that has its own route.
+    """
     split, release = ours.split_for(ORDINARY), catalog.policies.release(ours.name)
     routes = () if split.is_release else ours.policy.routes
     used = {s.version for route in routes if route.match for s in subsets_of(route)}
@@ -130,7 +138,7 @@ def _retired(catalog: Catalog, ours: Callee) -> int:
 
 
 def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Callee:
-    """Return a service with one instance of each kind that calls can tell apart.
+    """Reduce a service to one instance of each kind that routing can distinguish.
 
     ``origin`` and ``taken`` are the policy and the addresses of the called service.
     """

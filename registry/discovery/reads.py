@@ -1,7 +1,7 @@
-"""Reads of one service, of all services and of the counts, each with its consistency.
+"""Reads one service, all services or the counts, at the requested consistency.
 
-A plain read waits for nothing: it uses the views of this replica's catalog. The table
-I10 says what a replica may answer then. A read can ask for more:
+A plain read waits for nothing: it uses the views of this replica's catalog. Invariant
+I10 defines what a replica may return in that case. A read can ask for more:
 
     min_index   wait until this replica has applied that index (read your writes)
     consistent  see every write that was acknowledged before the read began (a barrier)
@@ -32,7 +32,7 @@ from registry.wire.instances import ServiceCounts, Services
 
 @dataclass(frozen=True, slots=True)
 class Consistency:
-    """What a read demands of the catalog."""
+    """The consistency that a read requires."""
 
     consistent: bool = False
     min_index: int = 0
@@ -77,11 +77,11 @@ EVERY = InstanceFilter(status=None)
 
 @dataclass(frozen=True, slots=True)
 class Provenance:
-    """How old an answer may be; part of the answer (I10)."""
+    """How outdated a response may be. It is sent with the response (I10)."""
 
     # How far this replica may be behind the leader; None if the lag is negligible.
     age_ms: int | None = None
-    # This replica has not caught up, and the reader accepts that.
+    # True if this replica has not caught up, and the reader accepts that.
     stale: bool = False
 
 
@@ -103,7 +103,7 @@ class CatalogCounts:
 
 
 class Discovery:
-    """Answers from this replica's own views.
+    """Serves reads from this replica's own catalog.
 
     Call ``reach`` first. The reads after it do not wait, so everything that is read
     before the next ``await`` comes from the same state.
@@ -112,14 +112,16 @@ class Discovery:
     def __init__(self, *, consensus: Consensus, machine: CatalogMachine) -> None:
         self._consensus = consensus
         self._catalog = machine.catalog
-        # The index of a service's last change. Not a method: each read calls it.
+        # Returns the index of a service's last change. Bound directly instead of
+        # wrapped in a method, because every read calls it.
         self.service_index = machine.catalog.service_index
         self.hides_instances = machine.catalog.hides_instances
 
     async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
         """Wait until this replica may answer with the wanted consistency.
 
-        Raises NotCaughtUp, IndexNotReached, or a leaf of NotReplicated when consistent.
+        Raises NotCaughtUp, IndexNotReached, or, for a consistent read, a subclass of
+        NotReplicated.
         """
         if wanted.consistent:
             await self._consensus.barrier(deadline_s=deadline_s)
@@ -134,12 +136,12 @@ class Discovery:
         return Provenance(age_ms=answer_age_ms(view), stale=True)
 
     def is_fresh(self) -> bool:
-        """Return whether a plain read may be answered now, without an age (I10)."""
+        """True if a plain read may be served now, without reporting an age (I10)."""
         view = self._consensus.view()
         return view.caught_up and answer_age_ms(view) is None
 
     def silent_ms(self) -> int:
-        """Return how old the state may be: the leader's silence, or a longer lag."""
+        """Return the time since the leader was last heard, or the lag if longer."""
         return int(self._consensus.view().age_s * 1000)
 
     def is_known(self, name: str) -> bool:
@@ -147,12 +149,12 @@ class Discovery:
         return self._catalog.counts(name)[0] > 0
 
     def none_healthy(self, names: Iterable[str]) -> list[str]:
-        """Return the services among these with own instances, but no healthy one."""
+        """Return which of these services have local instances, but none healthy."""
         found = filter(None, map(self._catalog.instances.service, names))
         return sorted(service.name for service in found if not service.healthy)
 
     def size(self, names: Collection[str] | None, *, with_remote: bool = False) -> int:
-        """Return about how many instances some services have; None: all services."""
+        """Return the approximate instance count of these services, or all if None."""
         if names is None:
             remote = self._catalog.instances.remote_counts[0] if with_remote else 0
             return self._catalog.instances.count + remote
@@ -171,10 +173,10 @@ class Discovery:
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """Return the instances to filter, for callers that do it in slices.
+        """Return the instances to filter, for callers that filter in slices.
 
-        The filters HEALTHY and EVERY are already applied. Healthy instances that are
-        cut off are left out unless no other one matches. The result does not change
+        The filters HEALTHY and EVERY are already applied. Healthy but ejected instances
+        are left out, unless no other instance matches. The result does not change
         later.
         """
         view = self._catalog.service(name)
@@ -197,21 +199,23 @@ class Discovery:
         )
 
     def name_of(self, service_id: str) -> str | None:
-        """Return the service of an id, also of one that ended not long ago."""
+        """Return the service name of an id, even if its registration ended recently."""
         catalog = self._catalog
         found = catalog.copies.get(service_id) or catalog.last_holder(service_id)
-        # The record of a machine has no name, and is no registration for clients.
+        # A machine record has no service name, and clients do not see it as a
+        # registration.
         return None if found is None else found.name or None
 
     def holder_of(self, service_id: str) -> str | None:
-        """Return the service that keeps others from using this id."""
+        """Return the service that holds this id, so that no other can use it."""
         found = self._catalog.holder(service_id)
         return None if found is None else found.name
 
     def drain(self, instance: Instance) -> Drain | None:
         """Return the drain that keeps an instance out of the list, if there is one."""
         registration = instance.registration
-        if registration.datacenter:  # A stand-in may have a drained address.
+        # A local drain of the same address does not apply to a stand-in.
+        if registration.datacenter:
             return None
         drain = self._catalog.drains.get(key_of(registration))
         return drain or self._catalog.maintenance(registration.service_id)
@@ -221,7 +225,7 @@ class Discovery:
         return self._catalog.shown(key)
 
     def crowd(self, key: Key) -> Sequence[Instance]:
-        """Return all instances at an address if it has several, or else none."""
+        """Return all instances at an address that has several; otherwise nothing."""
         catalog = self._catalog
         return catalog.instances_at(key) if catalog.count_at(key) > 1 else ()
 
@@ -245,7 +249,7 @@ class Discovery:
         return record.position if record and for_callers(record.policy) else 0
 
     def is_panic(self, name: str) -> bool:
-        """Return whether all healthy instances are cut off, and listed anyway."""
+        """True if all healthy instances are ejected, and therefore listed anyway."""
         return self._catalog.is_panic(name)
 
     def departure(self, key: Key) -> str:
@@ -281,7 +285,7 @@ class Discovery:
         return self._consensus.view().cluster_id
 
     def counts(self) -> CatalogCounts | None:
-        """Return the counts of `/health`; None before it has caught up (I10)."""
+        """Return the counts for `/health`; None until the replica catches up (I10)."""
         if not self._consensus.view().caught_up:
             return None
         instances = self._catalog.instances

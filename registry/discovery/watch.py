@@ -1,11 +1,11 @@
-"""What has changed since an index, and waiting for changes: the base of every watch.
+"""Tracks what has changed since an index, and waits for changes, for all watches.
 
-Each replica remembers which instances have changed last (`MAX_REMEMBERED`), but not
-how. A watcher asks what has changed since the index that it knows, and then reads the
-present state. So it misses no change and never goes back, and what came and went in
-between costs nothing. A renewed lease is not a change.
+Each replica remembers which instances changed most recently (`MAX_REMEMBERED`), but not
+how they changed. A watcher asks what has changed since the last index that it saw, and
+then reads the current state. So it misses no change and never sees an older state, and
+intermediate states cost nothing. A lease renewal is not a change.
 
-Rejected: remembering the events themselves. They need more memory, and a slow watcher
+We rejected storing the events themselves. They need more memory, and a slow watcher
 would get states that are no longer true.
 """
 
@@ -22,11 +22,12 @@ from registry.state.catalog.machine import CatalogMachine, Listener
 from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
-# Watchers to wake in one turn of the loop. They do their work in the next turn, where
-# the pacer cannot time it.
+# How many watchers are woken per iteration of the event loop. They do their work in the
+# next iteration, where the pacer cannot measure it.
 MAX_WOKEN = 1_000
-# How long a new watcher may wait while this replica stops. It must get its answer
-# before the replica exits, but an immediate answer would make it poll in a loop.
+# How long a new watcher may wait while this replica shuts down. It must get its
+# response before the replica exits, but an immediate response would make it poll in a
+# tight loop.
 LATE_WAIT_S = 1.0
 
 # The log index of the change, and the instance or the policy.
@@ -38,7 +39,7 @@ ANYTHING = frozenset((ALL_DATACENTERS,))
 
 
 def is_policy(key: Key) -> bool:
-    """True if a change is that of a service's policy: its key has no host."""
+    """True if the change is to a service's policy. Its key then has no host."""
     return not key[1]
 
 
@@ -66,7 +67,8 @@ class Watch(Listener):
         self.floor = 0
         # The index of the last change of any of our own services.
         self.latest = 0
-        # The same for each other datacenter with a change after ``floor``.
+        # The index of the last change in each other datacenter, if that is after
+        # ``floor``.
         self._latest_there: dict[str, int] = {}
         # All watchers of other datacenters wait under ``ANYTHING``.
         self._waiting: dict[Watched, dict[asyncio.Future[None], None]] = {}
@@ -79,7 +81,7 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        self.policy_changed(name)  # The event of the policy has these addresses.
+        self.policy_changed(name)  # The policy's event contains the vacated addresses.
 
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
@@ -103,7 +105,7 @@ class Watch(Listener):
             self._wake([*ours, ANYTHING, *{key[0]: None for key in keys}])
 
     def restored(self) -> None:
-        """Start again with the catalog of a snapshot, in which anything may differ."""
+        """Forget all changes and wake all watchers, after a snapshot is restored."""
         self._changes.clear()
         self._newest.clear()
         self._latest_there.clear()
@@ -115,12 +117,12 @@ class Watch(Listener):
     ) -> list[Change] | None:
         """Return the changes after ``index``, the oldest first; None if it is too old.
 
-        ``names``: only of these services.
+        If ``names`` is given, return only the changes of those services.
         """
         if index < self.floor:
             return None
         if names is not None and all(self._newest.get(n, 0) <= index for n in names):
-            return []  # The usual case of a watcher that connects again.
+            return []  # The usual case when a watcher reconnects.
         found: list[Change] = []
         for change in reversed(self._changes):
             at, (name, _, _) = change
@@ -141,14 +143,15 @@ class Watch(Listener):
             is_newer = any(there.get(datacenter, 0) > index for datacenter in asked)
             return is_newer or max(self.latest, self.floor) > index
         if self._catalog.service_index(name) <= index:
-            # For example, a drain of an address without an instance has ended.
+            # Ignore changes that did not affect the service, such as the end of a drain
+            # at an address without an instance.
             return False
         return index < self.floor or self._newest.get(name, 0) > index
 
     async def confirm(self, index: int, *, deadline_s: float) -> None:
         """Wait until this replica has reached an ``index`` that a client knows.
 
-        Raises IndexUnknownHistory if the cluster never had it, or a leaf of
+        Raises IndexUnknownHistory if the cluster never had it, or a subclass of
         NotReplicated.
         """
         if index <= self._catalog.index:
@@ -193,7 +196,7 @@ class Watch(Listener):
         return woken
 
     def close(self) -> None:
-        """Wake all watchers, as this replica stops."""
+        """Wake all watchers, because this replica is shutting down."""
         self._is_closed = True
         self._wake(list(self._waiting))
 

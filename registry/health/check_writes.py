@@ -1,6 +1,6 @@
-"""What the leader's health checks write into the log: renewals and changes of status.
+"""Writes the results of health checks to the log: lease renewals and status changes.
 
-Each object belongs to one leadership.
+Each object here lives for one term of this replica's leadership.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 from registry.state.catalog.records import Slot
 from registry.state.catalog.views import Catalog
 
-# Commands in flight.
+# The maximum number of status commands in flight.
 MAX_STATUS_CHANGES = 256
 RETRY_S = 1.0
 
@@ -38,23 +38,24 @@ RETRY_S = 1.0
 class CheckRenewals:
     """Renews the leases of instances that pass their checks.
 
-    Once per third of the lease, less one interval, is enough: a probe counts if the
-    next one would be too late. So the proof in the log is never older than a third of
-    the lease or one interval. A new leader makes its first probe within an interval,
-    which is in time: the lease of a checked instance outlasts a whole verdict.
+    A passed probe renews the lease only if waiting for the next probe would leave more
+    than a third of the lease without a renewal. So the last renewal in the log is never
+    older than a third of the lease, or one interval. A new leader makes its first probe
+    within one interval. That is early enough, because the lease of a checked instance
+    is longer than the time needed to declare it unhealthy.
     """
 
     def __init__(self, context: ReplicaContext, renewer: HeartbeatBatcher) -> None:
         self._context = context
         self._renewer = renewer
-        # The checks of each renewal that is not committed yet.
+        # The checks in each renewal batch that is not committed yet.
         self._batches: dict[asyncio.Future[Renewed], list[RunningCheck]] = {}
 
     def passed(self, checked: RunningCheck) -> None:
-        """Take a proof of life. It goes into the log if the last one there is old."""
+        """Record a passed probe, and renew the lease if a renewal is due."""
         plan = checked.plan
         if plan.lease_s == 0 or checked.judgement.is_expired:
-            return  # A permanent registration, or one that a status change revives.
+            return  # The registration is permanent, or a status change will revive it.
         now_s = self._context.clock.now_s()
         checked.has_passed_since = True
         if now_s >= checked.renew_after_s:
@@ -62,7 +63,7 @@ class CheckRenewals:
             self._put(checked)
 
     def waits(self, checked: RunningCheck) -> None:
-        """Renew the lease of an instance that gets no chance to prove its life."""
+        """Renew the lease of an instance whose probe is delayed by the registry."""
         now_s, lease_s = self._context.clock.now_s(), checked.plan.lease_s
         if not lease_s or now_s < checked.extend_after_s:
             return
@@ -73,7 +74,7 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """Put the last proof of life into the log, as no other may follow soon."""
+        """Renew the lease for the last passed probe, as no other may pass soon."""
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
 
@@ -92,7 +93,8 @@ class CheckRenewals:
         if not renewal.cancelled() and renewal.exception() is None:
             return
         for checked in batch:
-            checked.renew_after_s = 0.0  # The next proof of life must go into the log.
+            # The renewal failed, so the next passed probe must renew.
+            checked.renew_after_s = 0.0
             checked.has_passed_since = True
             checked.extend_after_s, checked.has_run = 0.0, False
 
@@ -106,12 +108,12 @@ def failing_of(catalog: Catalog, registration: Registration) -> Failing:
 
 
 class StatusChanges:
-    """Proposes the statuses of checks, with one command at a time for each instance.
+    """Proposes the statuses that checks find, one command at a time per instance.
 
-    So each command knows the results that the one before it has stored. The next probe
-    can replace or withdraw a status that is still waiting. A command in flight names
-    its generation, so it cannot hit a later registration. A failed proposal is not
-    repeated here: the next probe gives the status again.
+    That way each command is built on the results that the previous command stored. The
+    next probe can replace or withdraw a status that is still queued. A command in
+    flight names its generation, so it cannot affect a later registration. A failed
+    proposal is not retried here, because the next probe produces the status again.
     """
 
     def __init__(
@@ -129,7 +131,7 @@ class StatusChanges:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def put(self, checked: RunningCheck, status: Status, cause: str) -> None:
-        """Propose a status soon, unless one of this check is in flight."""
+        """Queue a status, unless this check already has a status in flight."""
         if not checked.is_in_flight:
             checked.waiting = CheckStatus(status, cause[:MAX_CAUSE_LENGTH])
             self._queue.put(checked.key, checked.key)
@@ -140,7 +142,7 @@ class StatusChanges:
             checked.waiting = None
 
     def is_pending(self, checked: RunningCheck) -> bool:
-        """Tell if a status of a check is waiting or in flight."""
+        """True if the check has a status that is queued or in flight."""
         return checked.is_in_flight or checked.waiting is not None
 
     async def run(self) -> None:
@@ -203,7 +205,7 @@ class StatusChanges:
     def _bodies(
         self, checks: Sequence[RunningCheck], slot: Slot, failing: Failing
     ) -> Bodies:
-        """Return the last body of each check that is failing, or will be."""
+        """Return the last response body of each check that fails or is about to."""
         stored = dict(self._catalog.results.bodies_of(checks[0].service_id))
         bodies = []
         for checked in checks:
@@ -218,12 +220,13 @@ class StatusChanges:
 
 
 class StaleStatuses:
-    """Takes back the status of a check that no longer exists, as no probe would.
+    """Resets a status that came from a check that no longer exists.
 
-    The check of an instance's newest registration counts for all of them. If that
-    registration leaves (a new version with a wrong path is rolled back), an older one
-    without a check may be the newest again. It lives by its heartbeats, so the status
-    that the check found no longer holds. The same goes for `starting` if only that
+    No probe would ever change such a status. The check of an instance's newest
+    registration applies to all of its registrations. If that registration ends (say, a
+    new version with a wrong path is rolled back), an older one without a check may
+    become the newest again. That one is kept alive by heartbeats, so the status that
+    the check found no longer applies. The same is true of `starting`, if only that
     check could have ended it.
     """
 
@@ -232,12 +235,12 @@ class StaleStatuses:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def look(self, slot: Slot) -> None:
-        """Examine an instance without a check soon, if a check may have judged it."""
+        """Queue an instance without a check, if a check may have set its status."""
         if _is_by_check(slot):
             self._queue.put(slot.instance_key, slot.instance_key)
 
     async def run(self) -> None:
-        """Take back one status after the other, until cancelled."""
+        """Reset the queued statuses one by one, until cancelled."""
         await self._queue.run(self._take_back, in_flight=1)
 
     async def _take_back(self, key: InstanceKey) -> None:
@@ -265,6 +268,7 @@ class StaleStatuses:
 
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
-        return True  # Unless the remaining registration itself began as starting.
+        # ``_take_back`` skips a registration that itself began as starting.
+        return True
     is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

@@ -1,4 +1,4 @@
-"""Time-outs that share their timers, for probes that begin in groups.
+"""Timeouts that share their timers, for probes that begin in groups.
 
 `asyncio.timeout` sets a timer for each use, which is a large part of a probe's cost.
 The clock of uvloop counts whole milliseconds, so a group needs only a few timers.
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Deadlines:
-    """Has one timer for each time at which a time-out ends."""
+    """Keeps one timer for each distinct expiry time."""
 
     def __init__(self) -> None:
         self._due: dict[float, tuple[asyncio.TimerHandle, dict[Deadline, None]]] = {}
@@ -17,7 +17,7 @@ class Deadlines:
     def add(
         self, deadline: Deadline, loop: asyncio.AbstractEventLoop, after_s: float
     ) -> float:
-        """Return the time at which the deadline will expire."""
+        """Schedule a deadline, and return the time at which it will expire."""
         at_s = loop.time() + after_s
         if at_s not in self._due:
             self._due[at_s] = loop.call_at(at_s, self._expire, at_s), {}

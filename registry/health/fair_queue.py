@@ -1,16 +1,17 @@
-"""Applies ``budgets.fair_share`` to the probes and questions that run at once.
+"""Shares the concurrency limits for probes and second opinions fairly.
 
-The catalog does not store who has registered an instance, so a user here is a family of
-service names (`quotas/census.py`). While all places are taken, a census of their
-holders is made once a second. It gives these users:
+It applies ``budgets.fair_share``. Each running probe holds one *place* within a limit.
+The catalog does not store who registered an instance, so a "user" here is a family of
+similar service names (`quotas/census.py`). While all places are taken, a census groups
+their holders once a second into these users:
 
 1. each of the largest families;
 2. all other families together;
-3. all services that held no place at the census. So a second leak of ever new names
-   cannot take the whole reserve before the next census finds its family.
+3. all services that held no place at the last census. This keeps a second leak of
+   ever-new names from taking the whole reserve before the next census finds its family.
 
-Checks with a long timeout count apart from the others, and get only half of the
-reserve. So they cannot block the usual checks for minutes, whatever their names are.
+Checks with a long timeout are counted separately, and get only half of the reserve. So
+they cannot block the ordinary checks for minutes, whatever their names are.
 """
 
 from collections import Counter, OrderedDict
@@ -26,21 +27,22 @@ from registry.state.catalog.limits import with_reserve
 
 CENSUS_EACH_S = 1.0
 MAX_LARGE = 16
-# The keys that one call of ``regroup`` moves.
+# The maximum number of keys that one call of ``regroup`` moves.
 MAX_MOVED = 256
 # A timeout above Consul's default is long.
 LONG_TIMEOUT_S = 10.0
-# No service has these names, or this prefix.
+# Two pseudo-users, and the prefix for long timeouts. No service name can collide with
+# them.
 _SMALL, _NEW, _LONG = "?small", "?new", " "
 
 
 def counted_as(service: str, timeout_s: float) -> str:
-    """Return the name under which a check of a service holds its place."""
+    """Return the service name, with the ``_LONG`` prefix if the timeout is long."""
     return _LONG + service if timeout_s > LONG_TIMEOUT_S else service
 
 
 class Places:
-    """One limit, and the services that hold its places."""
+    """One concurrency limit, and which service holds each of its places."""
 
     def __init__(self, clock: Clock, limit: int) -> None:
         self._clock = clock
@@ -57,7 +59,10 @@ class Places:
         return len(self._services)
 
     def limit(self, limit: int) -> None:
-        """Change the limit. The reserve stays on top of the places that are taken."""
+        """Change the limit.
+
+        Places taken before it is lowered do not use the reserve.
+        """
         if limit < self._limit:
             self._former_limit = self._present_limit()
             self._earlier = set(self._services)
@@ -89,7 +94,7 @@ class Places:
         return not is_refused(own, max(heaviest, default=0), used, limit)
 
     def user_of(self, service: str) -> str:
-        """Return the user as which a service counts until the next census."""
+        """Return the user that a service is counted under until the next census."""
         family = None if self._census is None else self._census.family_of(service)
         return _like(service, _NEW) if family is None else self._user_of_family(family)
 
@@ -122,7 +127,7 @@ class Places:
 
 
 def _like(name: str, user: str) -> str:
-    """Return a user for checks whose timeout is as long as that of ``name``."""
+    """Return ``user``, with the ``_LONG`` prefix if ``name`` has that prefix."""
     return _LONG + user if name.startswith(_LONG) else user
 
 
@@ -136,7 +141,8 @@ class FairQueue[K: Hashable]:
     def __init__(self, service_of: Callable[[K], str], *limits: Places) -> None:
         self._service_of = service_of
         self._limits = limits
-        # Since when each key has waited. No queue is empty.
+        # For each user, the waiting keys and when each began to wait. No queue is
+        # empty.
         self._queues: dict[tuple[str, ...], OrderedDict[K, float]] = {}
         self._users: dict[K, tuple[str, ...]] = {}
 
@@ -168,7 +174,7 @@ class FairQueue[K: Hashable]:
         self.discard(next(iter(longest)))
 
     def first(self) -> tuple[K, float] | None:
-        """Return the oldest key that may begin, and since when it has waited."""
+        """Return the oldest key that may start, and when it began to wait."""
         found = None
         for queue in self._queues.values():
             key, since_s = next(iter(queue.items()))
@@ -182,7 +188,7 @@ class FairQueue[K: Hashable]:
         return found
 
     def regroup(self) -> bool:
-        """Move some keys that a census has given to another user; False if none."""
+        """Move some keys whose user the census has changed. False if none moved."""
         moved = 0
         for user, queue in list(self._queues.items()):
             while queue and moved < MAX_MOVED:
@@ -196,7 +202,7 @@ class FairQueue[K: Hashable]:
 
     @property
     def since_s(self) -> float:
-        """Since when the oldest key has waited; infinite if none waits."""
+        """When the oldest key began to wait, or infinity if the queue is empty."""
         return min([next(iter(q.values())) for q in self._queues.values()], default=inf)
 
     def older_than(self, time_s: float) -> list[K]:

@@ -1,11 +1,11 @@
 """Keeps failures of the registry itself from counting against an instance.
 
-    the probe does not end              it is stopped from outside: a failure
-    it raises an unexpected exception   the registry's own failure, logged
-    it fails, but this process stood    the registry's own failure: the answer may have
-    still until after the time-out      been there while the process could not read it
+- A probe that does not end is cancelled, and counts as a failure of the instance.
+- A probe that raises an unexpected exception is logged, and is inconclusive.
+- A probe that fails while this process was stalled until after the timeout is
+  inconclusive: the response may have arrived while the process could not read it.
 
-Each process that probes wraps its prober in one.
+Each process that probes wraps its prober in a ``GuardedProber``.
 """
 
 import asyncio
@@ -18,9 +18,10 @@ from registry.health.deadlines import Deadline, Deadlines
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 
-# A probe that exceeds its own time-out by this is stopped from outside.
+# A probe that exceeds its own timeout by this much is cancelled.
 GRACE_S = 1.0
-# A failure that took even longer than that is the registry's own.
+# A failure that arrives more than this after its deadline means that the registry was
+# stalled.
 STOOD_STILL_S = 0.1
 LOGGED_EACH_S = 10.0
 
@@ -58,7 +59,7 @@ class GuardedProber:
         return replace(best, cause=cause[: MAX_CAUSE_LENGTH // 2])
 
     async def _probe_one(self, target: ProbeTarget) -> ProbeResult:
-        """Probe once, for at most the target's time-out and ``GRACE_S``."""
+        """Probe once, for at most the target's timeout plus ``GRACE_S``."""
         ends_s = self._clock.now_s() + target.timeout_s
         try:
             with Deadline(self._deadlines, target.timeout_s + GRACE_S):
@@ -70,7 +71,8 @@ class GuardedProber:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            return self._defect(target)  # The probe raised it; this task goes on.
+            # The probe raised it; this task was not cancelled.
+            return self._defect(target)
         except Exception:
             return self._defect(target)
         if not result.passed and self._clock.now_s() > ends_s + STOOD_STILL_S:

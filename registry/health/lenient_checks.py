@@ -1,9 +1,10 @@
-"""Decides whether the failure of a lenient check counts. Belongs to one leadership.
+"""Decides whether the failure of a lenient check counts against its instance.
 
-Such a check stands in for one that the registry cannot make, so it may fail although
-its service is well. A failure takes the instance off the list only if the service lives
-by this check: the check has passed before, and no heartbeat came for a whole TTL.
-Otherwise the end of the lease does. A new leader must learn both facts again.
+A lenient check substitutes for a check that the registry cannot make, so it may fail
+although its service is healthy. A failure unlists the instance only if the instance
+depends on this check: the check has passed before, and no heartbeat has arrived for a
+whole TTL. Otherwise the instance stays listed until its lease ends. Both facts are kept
+only in the leader's memory, so a new leader must learn them again.
 """
 
 from dataclasses import dataclass
@@ -18,31 +19,31 @@ from registry.state.catalog.records import Slot
 @dataclass(slots=True)
 class _Known:
     checked: RunningCheck
-    # Heartbeats before this time are not known.
+    # When tracking began. Earlier heartbeats are unknown.
     since_s: float
     heartbeat_s: float | None = None
     has_passed: bool = False
 
 
 class LenientChecks:
-    """Knows the instances with a lenient check. Any other failure counts."""
+    """Tracks the instances with a lenient check. Other checks' failures all count."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._known: dict[ServiceId, _Known] = {}
 
     def follow(self, checked: RunningCheck) -> None:
-        """Begin with a registration."""
+        """Start tracking a check, if it is lenient."""
         if checked.plan.is_lenient:
             self._known[checked.service_id] = _Known(checked, self._clock.now_s())
 
     def forget(self, checked: RunningCheck) -> None:
-        """End with it. Its id may have moved to another address meanwhile."""
+        """Stop tracking a check, unless its id now belongs to a newer check."""
         if self._of(checked) is not None:
             del self._known[checked.service_id]
 
     def heard(self, service_ids: tuple[ServiceId, ...]) -> None:
-        """Note heartbeats of any registrations."""
+        """Record heartbeats. Ids without a lenient check are ignored."""
         if self._known:
             for service_id in self._known.keys() & service_ids:
                 self._known[service_id].heartbeat_s = self._clock.now_s()
@@ -67,7 +68,8 @@ class LenientChecks:
         # Other registrations at the address may send heartbeats.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
-        # With a short TTL the others are asked before it has failed often enough.
+        # With a short TTL, the other replicas are asked before the check has failed
+        # often enough.
         if checked.judgement.failures < checked.plan.failures:
             return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s

@@ -1,4 +1,4 @@
-"""The leader's health monitor: which checks are probed, and what follows from it.
+"""The leader's health monitor: schedules probes, and acts on their results.
 
     catalog changes -> reconcile -> scheduler -> prober -> result -> judgement
 
@@ -7,19 +7,21 @@
     SUSPECT          the other replicas are asked -> most agree: SetStatus unhealthy
                                                   -> else: "unreachable from a only"
 
-A check that passes and changes nothing goes to a worker: see ``standing_orders``.
+A check that keeps passing without a change is delegated to a worker: see
+``standing_orders``.
 
-Each check has its own schedule, judgement and second opinion; ``running_check`` says
-what several mean for their instance. Records of machines are checked like instances.
+Each check has its own schedule, judgement and second opinion; ``running_check``
+combines the checks of an instance into one status. Records of machines are checked like
+instances.
 
-The status in the catalog is the only one, and a judgement follows it, whatever changed
-it. Each leadership begins with nothing but the catalog: counts are at zero, no status
-is reset, and the first probes are spread over one interval. No lease ends before its
-checks have run under this leader (I4): see ``Leadership.postpones``.
+The catalog is the only source of truth for a status, and each judgement adopts it,
+whatever changed it. A new leader starts from the catalog alone: counts are at zero, no
+status is reset, and the first probes are spread over one interval. No lease ends before
+its checks have run under this leader (I4): see ``Leadership.postpones``.
 
-What a service reports of itself outranks its check: after a heartbeat that says
+A service's own status report overrides its check: after a heartbeat that says
 unhealthy, the instance stays so until the service reports otherwise or registers again.
-Heartbeats outrank a lenient check: see ``lenient_checks``.
+Heartbeats override a lenient check: see ``lenient_checks``.
 """
 
 import asyncio
@@ -77,27 +79,31 @@ from registry.support.names.addresses import host_port
 from registry.wire.cluster import PartlyReachable
 from registry.wire.limits import LimitUse
 
-# A delay is shortened by up to this share. It is never longer: an interval is a
-# promise.
+# A delay is shortened by up to this share. It is never lengthened, because the interval
+# is a guaranteed maximum.
 JITTER = 0.05
 # Checks that begin later than this are reported. The alert RegistryChecksLate has the
 # same limit.
 LATE_S = 5.0
-# As in COMPLAINTS of ``registry.wire.advice``.
+# These names must match the keys of COMPLAINTS in ``registry.wire.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
-# A failing check stores another body at most so often: many bodies hold the time.
+# A failing check stores a new response body at most this often. Many bodies contain a
+# timestamp, and so differ every time.
 BODY_EACH_S = 60.0
 # While the scheduler is crowded, an unhealthy check is retried after its interval, or
 # after this time if that is shorter.
 CROWDED_RETRY_S = 30.0
-# How often the leader counts its probes, and looks for checks that have waited so long.
+# How often the leader counts its probes in flight, and looks for checks that are
+# overdue by more than this.
 LOOK_EACH_S = 1.0
-# The reported use of the limit is the lowest of so many counts, to hide short bursts.
+# The reported usage of the probe limit is the lowest of this many samples, to hide
+# short bursts.
 LASTING_LOOKS = 15
-# If a log entry changes more instances, they are looked at only later, in paced steps.
+# If a log entry changes more instances than this, they are not filtered at once, but
+# examined later in paced steps.
 MAX_SIFTED = 1_000
-# The instances whose checks a former leader frees in one turn of the loop.
+# After losing leadership, free the checks of this many instances per turn of the loop.
 MAX_FREED = 2_000
 
 log = structlog.get_logger()
@@ -116,10 +122,11 @@ class HealthMonitor(Listener):
         since_s: Callable[[int], float] = lambda _: 0.0,
         workers: Workers | None = None,
     ) -> None:
-        """``renewer`` is that of the replica's heartbeats, if it takes any.
+        """Set up the monitor.
 
-        ``since_s`` returns the lease time that has passed since a position. ``workers``
-        probe in place of ``prober``.
+        ``renewer`` is the replica's heartbeat batcher, if it has one. ``since_s``
+        returns the lease time that has passed since a position. If ``workers`` is
+        given, it runs the probes instead of ``prober``.
         """
         self._context = context
         self.since_s = since_s
@@ -140,7 +147,7 @@ class HealthMonitor(Listener):
             self._leadership.changed(keys)
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the catalog again."""
+        """Do nothing: only followers get snapshots, and a new leader rereads all."""
 
     def renewed(self, command: Renew) -> None:
         if self._leadership is not None and not command.by_check:
@@ -206,7 +213,7 @@ class HealthMonitor(Listener):
         return [LimitUse("checks", used, maximum, "services", family.pattern, share)]
 
     def problems(self) -> tuple[str, ...]:
-        """Return the reasons for `/health` to report."""
+        """Return the problems that `/health` should report."""
         if self._leadership is None:
             return ()
         late = (CHECKS_LATE,) if self._leadership.lag_s > LATE_S else ()
@@ -233,9 +240,9 @@ class HealthMonitor(Listener):
 
 
 class Leadership:
-    """What the monitor knows while this replica leads.
+    """The monitor's state for one term of this replica's leadership.
 
-    This object owns the scheduler, and gets the verdicts of the second opinion.
+    This object owns the scheduler, and receives the verdicts of second opinions.
     """
 
     def __init__(self, context: ReplicaContext, monitor: HealthMonitor) -> None:
@@ -247,12 +254,13 @@ class Leadership:
         self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
         self._changed: dict[InstanceKey, None] = {}
         self._has_changed = asyncio.Event()
-        # When the next check is due that the scheduler does not have yet.
+        # When the next check is due that has not been given to the scheduler yet.
         self._unentered_s = self._clock.now_s()
         # Checks that fail here, but pass at most other replicas.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
-        # Checks whose last probes failed for reasons of the registry itself, so that
-        # their status may be wrong. After one such probe a check is only `_missed`.
+        # Checks whose last probes were inconclusive through the registry's own fault,
+        # so that their status may be wrong. After only one such probe, a check is in
+        # `_missed` but not yet in `unseen`.
         self.unseen: set[RunningCheck] = set()
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
@@ -266,7 +274,7 @@ class Leadership:
         self.orders = StandingOrders(
             self, self.scheduler, monitor.workers, self._clock, monitor.fitting_probes
         )
-        # The probes in flight at the last looks.
+        # The most recent samples of the number of probes in flight.
         self.counts = deque([0], LASTING_LOOKS)
         self.opinions = SecondOpinion(context, self, monitor.max_probes)
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
@@ -275,7 +283,7 @@ class Leadership:
 
     @property
     def lag_s(self) -> float:
-        """How late checks begin, including those that are not entered yet."""
+        """How late checks start, including those that are not scheduled yet."""
         lag_s = max(self.scheduler.lag_s, self._clock.now_s() - self._unentered_s)
         return max(lag_s, self.orders.lag_s) + self._monitor.prober_lag_s()
 
@@ -294,11 +302,12 @@ class Leadership:
             return False
         checks = self._checks.get(instance_key(lease.registration), ())
         if not checks or not checks[0].is_of(lease):
-            # Its checks are not entered yet, unless a newer registration has its place.
+            # Its checks are not scheduled yet. Wait for them, unless a newer
+            # registration of the instance provides the checks.
             slot = self._catalog.instances.slot_of(lease.registration)
             return slot.ids[-1] == lease.registration.service_id
         for checked in checks:
-            if checked.order:  # Its worker's passes are overdue.
+            if checked.order:  # Its worker should have reported a pass by now.
                 checked.has_run = False
             if not checked.has_run and not checked.judgement.failures:
                 self._probe_within(checked, 0.0)
@@ -315,7 +324,7 @@ class Leadership:
             self._has_changed.set()
 
     def check_soon(self, key: Key) -> None:
-        """Probe an address at once, or let a probe in progress finish.
+        """Probe an address at once, unless a probe is already in progress.
 
         Strict checks keep their schedule.
         """
@@ -355,7 +364,7 @@ class Leadership:
         vars(self).clear()
 
     async def _watch_room(self) -> None:
-        """Count the probes, and keep the leases of instances whose checks must wait."""
+        """Sample the probe count, and renew leases whose checks are delayed."""
         while True:
             await asyncio.sleep(LOOK_EACH_S)
             self.counts.append(self.probes)
@@ -369,13 +378,14 @@ class Leadership:
                 waiting.clear()  # A traceback would keep the checks: see ``close``.
 
     async def _enter_all(self) -> None:
-        """Spread all instances over one interval, the oldest proof of life first.
+        """Spread all instances over one interval, least recently renewed first.
 
-        In a random order, some could miss their check under one leader after the other
-        until their leases end, if each leads for less than an interval.
+        In a random order, if each leader lasted less than an interval, some instances
+        could miss their check under every leader until their leases end.
 
-        While checks are late, each turn enters as many as the scheduler may begin.
-        Otherwise the entered ones would run again and again before the rest ran once.
+        While checks are late, each turn of the loop schedules as many checks as the
+        scheduler may start. Otherwise the checks that are already scheduled would run
+        repeatedly before the rest ran once.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
         async for keys in self._lane.slices(self._catalog.instance_keys()):
@@ -389,13 +399,14 @@ class Leadership:
             for rank in range(first, min(count, first + HURRIED_TURN_WORK)):
                 share = (rank + self._context.random()) / count
                 self._enter_known(heappop(waiting)[-1], share, begun_s)
-            # The intervals of the others are not known yet, so the default counts.
+            # The intervals of the remaining checks are not known yet, so use the
+            # default.
             self._unentered_s = begun_s + interval_s * (1 - len(waiting) / count)
             is_late = self.lag_s > HURRY_AFTER_S
             await (asyncio.sleep(0) if is_late else self._lane.pause())
 
     def _enter_known(self, key: InstanceKey, share: float, begun_s: float) -> None:
-        """Enter an instance that was registered before this leadership."""
+        """Schedule an instance that was registered before this replica led."""
         slot = self._catalog.instances.slot(key)
         if slot is None or key in self._checks:
             return
@@ -404,21 +415,22 @@ class Leadership:
             renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
             checked.judgement.last_renewed(now_s - self._monitor.since_s(renewed_at))
             plan = checked.plan
-            # It may have never been probed, and its interval may be an hour.
+            # A starting check may never have been probed, and its interval may be an
+            # hour, so probe it soon.
             is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING
             is_waiting |= checked.judgement.may_still_start(now_s)
             due_s = begun_s + share * (SOON_S if is_waiting else plan.interval_s)
             self._enter(checked, due_s - now_s)
 
     def _reconcile(self, key: InstanceKey) -> None:
-        """Follow what the catalog shows of an instance."""
+        """Bring an instance's running checks into line with the catalog."""
         slot, checks = self._catalog.instances.slot(key), self._checks.get(key, ())
         if slot is not None and checks:
             lease = self._catalog.instances.newest_lease(slot)
             if checks[0].is_of(lease):
                 self._follow(checks, slot, lease)
                 return
-        # What is in progress concerns the former registration.
+        # Drop all work in progress, which belongs to the former registration.
         for checked in self._checks.pop(key, ()):
             self.partly.pop(checked, None)
             self._seen(checked)
@@ -453,7 +465,7 @@ class Leadership:
     def _begin(
         self, slot: Slot, judge: Callable[[Plan, Status], Judgement]
     ) -> tuple[RunningCheck, ...]:
-        """Follow the checks of an instance's newest registration, and return them."""
+        """Create and return the checks of an instance's newest registration."""
         lease, key = self._catalog.instances.newest_lease(slot), slot.instance_key
         own = lease.registration
         failing = failing_of(self._catalog, own)
@@ -474,7 +486,10 @@ class Leadership:
         return self._checks[key]
 
     def _is_new_container(self, own: Registration) -> bool:
-        """A copy that has waited behind its program's own registration is not new."""
+        """True if the registration is the copy of a new Docker container.
+
+        A copy that was waiting behind its program's own registration is not new.
+        """
         syncs = self._catalog.syncs.records
         if own.copy is None or syncs[own.copy.sync].report.kind != "docker":
             return False
@@ -541,7 +556,7 @@ class Leadership:
             self._store_change(checked, slot, Status.UNHEALTHY)
 
     def _is_settled(self, checked: RunningCheck, slot: Slot) -> bool:
-        """True if the same pass again would call for nothing but ``passed_again``."""
+        """True if another identical pass would need only ``passed_again``."""
         judgement = checked.judgement
         if judgement.is_expired or judgement.status is not Status.HEALTHY:
             return False
@@ -562,9 +577,9 @@ class Leadership:
     def _store_silence(
         self, checked: RunningCheck, slot: Slot, result: ProbeResult
     ) -> None:
-        """Correct an expired instance's cause if its port falls silent, or answers.
+        """Update an expired instance's cause if its port stops or starts responding.
 
-        Only a silent instance can count as replaced.
+        Only an instance whose port does not respond can count as replaced.
         """
         cause = cause_texts.check_failed(result.cause)
         # The instance's cause may be that of another check.
@@ -578,7 +593,8 @@ class Leadership:
             return step.delay_s
         share = self._context.random()
         if step.is_first:
-            # Instances that were registered together are not always probed together.
+            # Randomize, so that instances registered together are not always probed
+            # together.
             return max(checked.judgement.soon_s, step.delay_s * share)
         delay_s, judgement = step.delay_s, checked.judgement
         if judgement.failures and judgement.status is Status.UNHEALTHY:
@@ -586,9 +602,10 @@ class Leadership:
         return delay_s * (1 - JITTER * share)
 
     def _retry_s(self, checked: RunningCheck, delay_s: float) -> float:
-        """Quick retries of unlisted instances must leave room for the listed ones.
+        """Return the retry delay of an unlisted instance, longer under load.
 
-        A probe of a closed port ends at once, and so takes no room.
+        Quick retries of unlisted instances must leave capacity for the listed ones. A
+        probe of a closed port ends at once, and so uses no capacity.
         """
         is_closed = checked.result is not None and checked.result.is_unreachable
         if self.scheduler.is_crowded and not is_closed:
@@ -605,14 +622,14 @@ class Leadership:
     def _overlook_failure(
         self, checked: RunningCheck, slot: Slot, started_s: float
     ) -> None:
-        """Let a failed probe count for nothing, and take back what earlier ones did."""
+        """Ignore a failed probe, and undo the status that earlier failures set."""
         self._seen(checked)
         self._enter(checked, started_s + checked.plan.interval_s - self._clock.now_s())
         if kind_of(slot.cause) in FOUND_UNHEALTHY:
             self._statuses.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
 
     def _store_change(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
-        """Store what leaves a check's status as it is: a warning, or another body.
+        """Store a change that leaves a check's status as it is: a warning or body.
 
         ``found`` is the status that the probe indicates.
         """
@@ -659,14 +676,15 @@ class Leadership:
 
     def _may_ask(self, checked: RunningCheck) -> bool:
         if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
-            return False  # Questions about listed instances come first.
+            return False  # Second opinions on listed instances have priority.
         return not self._statuses.is_pending(checked)
 
     def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
         kind = kind_of(slot.cause)
         if kind in SAID_UNHEALTHY:
             if step.action is ProbeAction.PASS and checked.plan.check_id:
-                # Only its result is stored.
+                # The service reports itself unhealthy, so this stores only the check's
+                # result.
                 self._statuses.put(checked, Status.HEALTHY, step.cause)
         elif step.action is ProbeAction.PASS:
             self._statuses.put(checked, Status.HEALTHY, step.cause)
@@ -681,7 +699,7 @@ class Leadership:
     def _is_unexplained(self, checked: RunningCheck, slot: Slot) -> bool:
         """True if an instance is off the list although none of its results fails.
 
-        Then the status may be that of a registration that has left.
+        The status may then be left over from a registration that has ended.
         """
         if slot.status is Status.HEALTHY or not checked.plan.check_id:
             return False
@@ -709,7 +727,7 @@ class Leadership:
             self.partly.pop(checked, None)
             if checked.judgement.may_still_start(self._clock.now_s()):
                 return
-            # The question may have come early, to get a proof of life for the lease.
+            # The other replicas may have been asked early, only to renew the lease.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
                 self._statuses.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
@@ -718,7 +736,7 @@ class Leadership:
         self._prove_life(checked)  # The probes of the others are a proof of life.
         self.lenient.passed(checked)
         if result is None or not checked.fails_here:
-            return  # Then there is no cause to show for the replicas that failed.
+            return  # Without a local failure, there is no cause to show.
         host, port = checked.key[1:3]
         cause = cause_texts.unreachable(failed, result.cause)
         self.partly[checked] = PartlyReachable(checked.service(), host, port, cause)
@@ -727,7 +745,7 @@ class Leadership:
             self._statuses.put(checked, Status.HEALTHY, cause)
 
     def undecided(self, checked: RunningCheck) -> None:
-        """Probe again soon, as a question or a status was not committed."""
+        """Probe again soon, because a Suspect or status command did not commit."""
         checked.has_run = True
         if not checked.judgement.must_wait:
             self._probe_within(checked, min(SOON_S, checked.plan.interval_s))

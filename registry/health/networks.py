@@ -15,12 +15,12 @@ from functools import lru_cache
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
-# The number of hosts whose refusal is kept.
+# How many hosts the cache of ``literal_refusal`` holds.
 MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-# How the addresses begin that may stand for others: see ``_meant_by``.
+# The leading bytes of addresses that may stand for other addresses: see ``_meant_by``.
 _AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
@@ -42,7 +42,7 @@ class NetworkRules:
         self._allow = tuple(map(parse_network, allow))
         self._deny = tuple(map(parse_network, deny))
         self._allowed, self._denied = _ranges(self._allow), _ranges(self._deny)
-        # The same hosts come again with every check and registration.
+        # Cached, because the same hosts recur with every check and registration.
         self.literal_refusal = lru_cache(MAX_REMEMBERED)(self._literal_refusal)
 
     def refusal(self, address: str) -> str:
@@ -71,7 +71,7 @@ class NetworkRules:
         return self._refusal_of(raw) if (raw := packed(bare)) else ""
 
 
-@lru_cache(256)  # One probe asks several times.
+@lru_cache(256)  # One probe parses the same address several times.
 def packed(text: str) -> bytes:
     """Return the 4 or 16 bytes of an address; b'' for anything else."""
     bare = text.partition("%")[0]
@@ -86,13 +86,13 @@ def packed(text: str) -> bytes:
 
 
 def reaches_loopback(address: str) -> bool:
-    """Tell if a connection to an address may arrive at this machine's loopback."""
+    """True if a connection to an address may arrive at this machine's loopback."""
     parsed = _parse_address(address)
     return parsed is None or any(each.is_loopback for each in _meant_by(parsed))
 
 
 def is_in(address: str, networks: Iterable[Network]) -> bool:
-    """Tell if an address is in one of these networks."""
+    """True if an address is in one of these networks."""
     parsed = _parse_address(address)
     return parsed is not None and any(_meant_by(parsed)[0] in one for one in networks)
 

@@ -1,12 +1,12 @@
-"""Learns which ports of copies answer this replica. It runs on every replica.
+"""Learns which ports of copies this replica can reach. It runs on every replica.
 
-It concerns the copies that are on their sync's own machine and have no check. Their
-ports may speak UDP, or lie in a network that no replica reaches. So a failed probe says
-something only if an earlier one has passed: ``silent_syncs`` relies on that.
+It covers the copies that run on their sync's own machine and have no check. Their ports
+may use UDP, or be in a network that no replica can reach. So a failed probe is
+meaningful only if an earlier probe has passed. ``silent_syncs`` relies on that.
 
-A port is probed until it answers once, at ever longer intervals. Each replica learns by
-itself, since the machine that loses power may be the leader's, and since each replica
-has its own routes and its own limits on networks.
+A port is probed at growing intervals until it responds once. Each replica learns this
+separately, because the machine that loses power may be the leader's, and because each
+replica has its own routes and network rules.
 """
 
 import asyncio
@@ -25,8 +25,8 @@ from registry.replication.supervise import supervise
 from registry.state.catalog.commands import InstanceKey
 from registry.state.catalog.machine import Listener
 
-# The time-out allows for one lost packet. It also decides how many hanging ports are
-# judged within a minute: about 2,000.
+# The timeout allows for one lost packet. It also determines how many hanging ports can
+# be judged per minute: about 2,000.
 INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 2.0, 2
 # The pauses between the probes of a port that has never answered.
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 1.0, 300.0
@@ -36,14 +36,14 @@ Address = tuple[str, int]
 
 
 def needs_port_probe(registration: Registration) -> bool:
-    """True for a copy whose death only its sync would tell, which may die with it."""
+    """True if only the copy's sync would report its death, and may die with it."""
     copy = registration.copy
     is_local = copy is not None and not copy.trouble and bool(registration.machine)
     return is_local and not registration.is_probed
 
 
 def port_plan(host: str, port: int) -> Plan:
-    """Return how the port of such a copy is probed."""
+    """Return the probe plan for a copy that ``needs_port_probe``."""
     return Plan(
         kind="tcp",
         host=host,
@@ -67,7 +67,7 @@ class _Port:
 
 
 class OpenPorts(Listener):
-    """Knows these copies, and is the ``Prober`` of their ports."""
+    """Tracks the copies that need a port probe, and is the ``Prober`` for them."""
 
     def __init__(
         self, context: ReplicaContext, prober: Prober, max_probes: int
@@ -83,7 +83,7 @@ class OpenPorts(Listener):
         # The sync of each copy, and the copies of each sync. No entry is empty.
         self.syncs: dict[InstanceKey, str] = {}
         self.copies: dict[str, dict[InstanceKey, None]] = {}
-        # What has changed since the last look; None: everything.
+        # The instances that changed since the last round. None means all of them.
         self._changed: dict[InstanceKey, None] | None = None
         # Called after each change of one of these copies. It must not block or raise.
         self.on_change: Callable[[InstanceKey], None] = lambda _: None
@@ -116,7 +116,7 @@ class OpenPorts(Listener):
             port.pause_s = min(2 * port.pause_s, LONGEST_PAUSE_S)
 
     async def run(self) -> None:
-        """Learn until cancelled."""
+        """Track the copies and probe their ports, until cancelled."""
         await supervise(self._learn, name="open ports", observer=self._context.observer)
 
     async def _learn(self) -> None:
@@ -125,7 +125,8 @@ class OpenPorts(Listener):
             group.create_task(self._scheduler.run())
             while True:
                 await asyncio.sleep(LOOK_EACH_S)
-                # An old part of the log has addresses that others may use by now.
+                # Probe only after catching up: old log entries have addresses that
+                # other programs may use by now.
                 if self._context.view().caught_up:
                     await self._look()
                 else:

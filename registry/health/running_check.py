@@ -1,8 +1,9 @@
-"""A check as the leader follows it, and the status that follows from several. Pure.
+"""The leader's state for each check, and how checks combine into one status.
 
-Each check of an instance has a status of its own, which the catalog shows in its
-result. The instance has the worst of them. The field ``check`` and a
-``health_endpoint`` have no result, so their status is the instance's.
+Each check of an instance has its own status, which the catalog stores in the check's
+result. The instance gets the worst of these statuses. The field ``check`` and a
+``health_endpoint`` have no stored result, so their status is the instance's. This
+module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -38,9 +39,9 @@ class CheckStatus(NamedTuple):
 
 
 class RunningCheck(msgspec.Struct, gc=False, eq=False):
-    """Belongs to an instance's newest registration; the next one gets new objects.
+    """One check of an instance's newest registration. Each registration has its own.
 
-    The garbage collector does not see it, so it must never be part of a cycle.
+    The garbage collector does not track it, so it must never be part of a cycle.
     """
 
     key: InstanceKey
@@ -48,25 +49,26 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     generation: int
     plan: Plan
     judgement: Judgement
-    # The last probe. It is not kept if it passed and the check has no result to store.
+    # The last probe's result. None if the probe passed and the check has no stored
+    # result.
     result: ProbeResult | None = None
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
     # The status that waits to be proposed, and whether a command is in flight.
     waiting: CheckStatus | None = None
     is_in_flight: bool = False
-    # From this time on, another body of its answer is put into the log.
+    # The earliest time at which another response body may be written to the log.
     body_after_s: float = 0.0
-    # From this time on, the next proof of life is put into the log.
+    # The earliest time at which a passed probe renews the lease again.
     renew_after_s: float = 0.0
-    # True if there was a proof of life after the last one in the log.
+    # True if a probe has passed since the last renewal in the log.
     has_passed_since: bool = False
-    # From this time on, the lease is renewed again if the check waits for room.
+    # The earliest time at which the lease is renewed again while the probe is delayed.
     extend_after_s: float = 0.0
     # True while a renewal of the lease is on its way into the log.
     is_renewing: bool = False
-    # True once the first probe has ended, and so has any question that it led to. A
-    # renewal that fails resets it.
+    # True once the first probe has ended, along with any second opinion that it led to.
+    # A failed renewal resets it.
     has_run: bool = False
     # The number of its standing order, or 0.
     order: int = 0
@@ -76,11 +78,11 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
         return "machine" if is_machine(self.key) else self.key[0]
 
     def holder(self) -> str:
-        """Return the name under which the check holds a place; see ``fair_queue``."""
+        """Return the name that the check counts under in ``fair_queue``."""
         return counted_as(self.service(), self.plan.timeout_s)
 
     def is_of(self, lease: Lease) -> bool:
-        """Tell if this object belongs to the registration of a lease."""
+        """True if this check belongs to the lease's registration."""
         registration = lease.registration
         return (
             registration.generation == self.generation
@@ -89,12 +91,12 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
 
     @property
     def fails_here(self) -> bool:
-        """False also if the registry itself kept the last probe from an answer."""
+        """True if the last probe on this replica failed, and was not inconclusive."""
         result = self.result
         return result is not None and not result.passed and not result.is_inconclusive
 
     def finding(self, status: Status) -> CheckFinding | None:
-        """Return the result to store when the check gets this status; None: keep it."""
+        """Return the result to store for this status, or None to keep the old one."""
         check_id, result = self.plan.check_id, self.result
         if not check_id or result is None:
             return None
@@ -122,16 +124,17 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
 def combined(
     checks: Sequence[RunningCheck], slot: Slot, failing: Failing
 ) -> CheckStatus:
-    """Return the status of an instance, after the changes that wait in its checks."""
+    """Return an instance's status after its checks' queued changes are applied."""
     now = CheckStatus(slot.status, slot.cause)
     if kind_of(slot.cause) in SAID_UNHEALTHY:
-        return now  # The service's own report outranks its checks.
+        return now  # The service's own report overrides its checks.
     new = [check.waiting for check in checks if check.waiting is not None]
     if slot.status is not Status.HEALTHY:
         new += [_unchanged(c, slot, failing) for c in checks if c.waiting is None]
     for status in (Status.UNHEALTHY, Status.STARTING, Status.HEALTHY):
         if worst := [one for one in new if one.status is status]:
-            # While the check that gave the cause still fails, cause and time stay.
+            # Keep the current cause and its time while the check that gave it still
+            # fails.
             return now if now in worst else worst[0]
     return now
 
@@ -139,7 +142,7 @@ def combined(
 def _unchanged(check: RunningCheck, slot: Slot, failing: Failing) -> CheckStatus:
     if check_id := check.plan.check_id:
         return _stored(check_id, slot, failing)
-    # Without a stored result, only this leader's own probes can tell.
+    # This check has no stored result, so rely on this leader's own probes.
     judgement, result = check.judgement, check.result
     if judgement.passes >= check.plan.successes:
         return CheckStatus(Status.HEALTHY, cause_texts.CHECK_PASSED)

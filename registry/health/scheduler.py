@@ -2,24 +2,24 @@
 
     enter --> bucket --due--> lane --room--> in flight --> Owner.probed --> enter
 
-Checks wait in buckets, so entering, moving and dropping one costs the same however many
-there are. (Rejected: a heap of checks, in which moved ones would stay until their time
-comes.)
+Checks wait in time buckets, so adding, moving or dropping a check takes constant time.
+(We rejected a heap of checks, because a moved check would leave a stale entry there
+until its old time.)
 
-Waking up costs more than a probe, so checks begin in groups. To join one, a check moves
-forward by up to 1.1 % of its delay, or by 5 ms. It is never moved back. A group begins
-over many short turns of the loop, so that requests need not wait for it.
+Waking up costs more than a probe, so checks start in groups. To join a group, a check
+runs early by up to 1.1 % of its delay, or by 5 ms. It never runs late for that. A group
+is started over many short turns of the loop, so that requests need not wait for it.
 
-There are two lanes. Ailing checks get at most seven eighths of the room, so
-thousands of targets that hang until their time-outs delay each other, but not the
-rest. (Rejected: half. A leader that reaches nothing has ailing checks
-only, and must have probed them all before their leases end.) Otherwise checks begin in
-the order in which they fell due: if the ailing ones went last, an overloaded leader
-would never confirm a failure. A check is in one place only, so everything here is
-bounded by their number.
+There are two lanes. *Ailing* checks, which may take their whole timeout, get at most
+seven eighths of the probe limit. So thousands of hanging targets delay each other, but
+not the rest. (Half would be too little: a leader that reaches nothing has only ailing
+checks, and must probe them all before their leases end.) Otherwise checks start in the
+order in which they fell due. If the ailing ones went last, an overloaded leader would
+never confirm a failure. Each check is in only one place, so all memory here is bounded
+by the number of checks.
 
-Both limits have a reserve on top, for the services that do not fill them: see
-``fair_queue``.
+Both limits have a reserve on top, for the services that are not the ones filling them:
+see ``fair_queue``.
 """
 
 import asyncio
@@ -33,27 +33,31 @@ from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
-# Groups are so many ticks apart. Each distance divides the one before, and a second.
+# The possible spacings of groups, in ticks. Each divides the previous one, and divides
+# one second.
 GROUP_TICKS = (20, 10, 2)
-# A check may move by so many ticks for each second of its delay.
+# How many ticks early a check may run, for each second of its delay.
 SPARE_TICKS_PER_S = TICKS_PER_S / 90
 # A check does not move to join a group of this size.
 MAX_GROUP = 64
-# 10,000 targets that hang for 2 s of every 10 s need 2,000.
+# The default limit on concurrent probes. 10,000 targets that hang for 2 s of every 10 s
+# need 2,000.
 MAX_AT_ONCE = 3_072
-# More probes than these need spare memory.
+# Going beyond this many concurrent probes requires spare memory.
 BASE_AT_ONCE = 1_024
-# The work that is started in one turn of the loop. A probe in a worker counts as 1. One
-# on this loop does its work in later turns, where the pacer cannot time it.
+# The budget of work to start per turn of the loop, and the cost of a probe on this
+# loop. A probe in a worker costs 1. A local probe costs more, because it does its work
+# in later turns, where the pacer cannot measure it.
 TURN_WORK, LOCAL_WORK = 32, 16
-# A busy loop has few turns, so checks that are this late get more of each.
+# A busy loop makes few turns, so once checks are this late, the budget per turn is
+# raised.
 HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
-# Empty buckets are removed once there are more than these, and two per check.
+# Empty buckets are removed once the number of buckets exceeds this plus two per check.
 SPARE_BUCKETS = 1_000
 
 
 class Owner[OwnKey: Hashable](Protocol):
-    """Knows the checks, each of which a key names."""
+    """Owns the checks, which the scheduler knows only by their keys."""
 
     def target(self, key: OwnKey) -> ProbeTarget | None:
         """Return what to probe now, or None to skip the check."""
@@ -81,15 +85,16 @@ class Scheduler[Key: Hashable]:
         self._owner = owner
         self._prober = prober
         self._clock = clock
-        # Tick -> checks due then, and whether they are ailing.
+        # For each tick, the checks that are due then, and whether each is ailing.
         self._buckets: dict[int, dict[Key, bool]] = {}
         # A heap of the ticks that have a bucket, each once.
         self._ticks: list[int] = []
         self._tick_of: dict[Key, int] = {}
-        # All probes in flight, including cancelled ones that have not ended yet, and
-        # those of ailing checks.
+        # The limits for all probes in flight (including cancelled ones that have not
+        # ended yet), and for the probes of ailing checks.
         self.places, self._ailing = Places(clock, 0), Places(clock, 0)
-        # The checks that are due: the others, and the ailing ones.
+        # The checks that are due: one lane for ordinary checks, and one for ailing
+        # ones.
         self._lanes = (
             FairQueue(service_of, self.places),
             FairQueue(service_of, self.places, self._ailing),
@@ -102,13 +107,13 @@ class Scheduler[Key: Hashable]:
         self.limit(max_at_once)
 
     def limit(self, max_at_once: int) -> None:
-        """Change the room. Probes in flight go on."""
+        """Change the limit on concurrent probes. Probes in flight continue."""
         self._max_at_once = max_at_once
         self.places.limit(max_at_once)
         self._ailing.limit(max(1, max_at_once * 7 // 8))
 
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
-        """Probe a check at ``due_s``, and no longer at the time given before.
+        """Schedule a probe at ``due_s``, replacing the check's earlier schedule.
 
         A probe in flight is cancelled, as it belongs to another registration.
         """
@@ -126,9 +131,9 @@ class Scheduler[Key: Hashable]:
         self._tick_of[key] = tick
 
     def _remove_empty_buckets(self) -> None:
-        """Otherwise they stay until their time comes, which may be in a day."""
+        """Remove empty buckets, which could otherwise linger for up to a day."""
         self._buckets = {tick: b for tick, b in self._buckets.items() if b}
-        self._ticks = sorted(self._buckets)  # Sorted, it is a heap.
+        self._ticks = sorted(self._buckets)  # A sorted list is a valid heap.
 
     @property
     def buckets(self) -> int:
@@ -161,17 +166,17 @@ class Scheduler[Key: Hashable]:
 
     @property
     def is_crowded(self) -> bool:
-        """True if probes take more than half of the room, as when many targets hang."""
+        """True if probes use over half of the limit, as when many targets hang."""
         return 2 * len(self.places) > self._max_at_once
 
     @property
     def lag_s(self) -> float:
-        """How long the check that waits longest has been due."""
+        """How long the most overdue check has been waiting."""
         since_s = min(self._lanes[0].since_s, self._lanes[1].since_s)
         return max(0.0, self._clock.now_s() - since_s)
 
     def due_before(self, time_s: float) -> list[Key]:
-        """Return the checks that fell due before a time, and still wait for room."""
+        """Return the checks that fell due before a time, and have not started."""
         return [key for lane in self._lanes for key in lane.older_than(time_s)]
 
     def counters(self) -> dict[str, float]:
@@ -186,7 +191,7 @@ class Scheduler[Key: Hashable]:
         }
 
     def fail(self, defect: Exception) -> None:
-        """Make ``run`` raise an exception that a callback has met."""
+        """Make ``run`` raise an exception that occurred in a callback."""
         self._defects.append(defect)
         self._wake.set()
 
@@ -242,7 +247,7 @@ class Scheduler[Key: Hashable]:
         return True
 
     def _start(self) -> bool:
-        """Start probes while there is room; False if more can start next turn."""
+        """Start due probes within the limits. False if more can start next turn."""
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
         others, ailing = self._lanes
         while True:
@@ -303,5 +308,6 @@ class Scheduler[Key: Hashable]:
 
 
 def _tick(time_s: float) -> int:
-    # A tick divided and multiplied again may come out slightly lower.
+    # The small offset corrects rounding: a tick that was converted to seconds and back
+    # may come out slightly lower.
     return int(time_s * TICKS_PER_S + 0.001)

@@ -1,31 +1,32 @@
-"""Second opinion: does the check fail, or only the leader's own way to it?
+"""Second opinion: is the instance failing, or only the leader's path to it?
 
     leader    suspects --20 ms, <= 64--> Suspect in the log, counts Opinions --> verdict
     others    Suspect applied --> probe once --20 ms, <= 64--> Opinion in the log
 
-**The leader** has one vote itself, that the instance failed. It has no vote if its own
-fault kept the probe from an answer. The instance is unhealthy if more than half of all
-votes say so. A verdict is given as soon as the missing answers cannot change it;
-replicas that do not answer in time have no vote. A leader that gets no answer at all
-decides nothing, unless it is the only member: it may be cut off itself. What is really
-dead ends with its lease, and a permanent registration is asked about until there is an
-answer.
+**The leader** casts one vote itself, that the instance failed. It has no vote if its
+own probe was inconclusive. The instance is unhealthy if more than half of all votes say
+so. A verdict is given as soon as the missing votes cannot change it. Replicas that do
+not answer in time have no vote. A leader that gets no answer at all decides nothing,
+unless it is the only member, because it may itself be partitioned. A dead instance then
+ends with its lease. For a permanent registration, the leader keeps asking until it gets
+an answer.
 
-Each check of an instance has a question of its own. Version 0.2.0 asks and answers for
-all checks of an instance together, and such an answer counts for each of them.
+Each check of an instance gets its own question. Version 0.2.0 asks and answers for all
+checks of an instance together, and such an answer counts for each of them.
 
-Only as many questions are open as each connected replica answers at once: more would be
-answered too late. The rest waits, once per check. That number depends on a replica's
-version, open files and spare memory, so each Opinion states it. Without a recent one,
-the leader assumes 256. Both sides have a reserve on top of that number, for the
-services that do not fill it: see ``fair_queue``.
+The leader keeps only as many questions open as each connected replica can probe at
+once, since more would be answered too late. The other checks wait in a queue, each at
+most once. A replica's capacity depends on its version, open files and spare memory, so
+each Opinion states it. Without a recent Opinion, the leader assumes 256. Both sides
+have a reserve on top of that number, for the services that are not the ones filling it:
+see ``fair_queue``.
 
-**The other replicas** probe each suspected check once. The ports of copies have a queue
-of their own, since another duty of the leader asks about them: in one queue, more
-questions would all be answered too late. Opinions are sent 20 ms after the first one,
-so a target that hangs does not delay the others. A question is skipped if the answer
-would come too late, or if its leader no longer leads. This side runs on every replica
-all the time, since a leader ignores its own questions.
+**The other replicas** probe each suspected check once. Questions about the ports of
+copies have their own queue, because a separate leader task asks them, and in a shared
+queue the two together would all be answered too late. Opinions are sent 20 ms after the
+first one is ready, so a target that hangs does not delay the others. A question is
+skipped if the answer would come too late, or if the replica that asked no longer leads.
+This side always runs on every replica, since a leader ignores its own questions.
 """
 
 import asyncio
@@ -50,20 +51,21 @@ from registry.state.catalog.commands import Opinion, ProbeOpinion, Suspect, Susp
 from registry.state.catalog.machine import Listener
 
 GATHER_S = 0.02
-# The suspicions or opinions in one command.
+# The maximum number of suspicions or opinions in one command.
 MAX_ITEMS = 64
 
-# The questions that every replica of every version answers at once.
+# How many questions every replica, of any version, can probe at once.
 LEAST_OPEN = 256
-# The time for the way to the other replicas and back through the log. The probe's
-# time-out is added.
+# The time allowed for the round trip to the other replicas through the log. The probe's
+# timeout is added to it.
 ANSWER_S = 2.0
 # The questions of a round wait together for missing answers. So their timeouts must
 # differ by less than this.
 SIMILAR_TIMEOUT_S = 10.0
 
-# Questions that wait at another replica, for each one that it answers at once. Beyond
-# that the heaviest user's oldest are dropped: they would be answered too late.
+# A follower queues this many questions for each one that it can probe at once. Beyond
+# that, the heaviest user's oldest questions are dropped, as they would be answered too
+# late.
 WAITING_PER_OPEN = 4
 # A question that has waited longer would be answered too late.
 WORTH_S = 7.0
@@ -76,7 +78,7 @@ class Question:
     """One suspected check, and the votes about it by replica."""
 
     checked: RunningCheck
-    # The leader, if its own vote counts.
+    # The leader's id if its own vote counts, and otherwise empty.
     own: tuple[str, ...]
     # The votes of the other replicas.
     failed: list[str] = field(default_factory=list)
@@ -93,7 +95,7 @@ class Question:
         return bool(self.failed or self.passed)
 
     def is_decided(self, others: int) -> bool:
-        """Tell if the missing votes of ``others`` replicas cannot change the result."""
+        """True if the missing votes of ``others`` replicas cannot change the result."""
         voters = len(self.own) + others
         failed = len(self.own) + len(self.failed)
         return 2 * failed > voters or 2 * len(self.passed) >= voters
@@ -121,7 +123,7 @@ class Asker(Protocol):
 
 
 class SecondOpinion:
-    """Asks the other replicas about instances. Belongs to one leadership."""
+    """Asks the other replicas about instances, for one term of leadership."""
 
     def __init__(
         self, context: ReplicaContext, asker: Asker, max_open: int = 0
@@ -131,26 +133,26 @@ class SecondOpinion:
         self._clock = context.clock
         self._asker = asker
         self._own_max_open = max_open
-        # By replica, from its last Opinion.
+        # The capacity that each replica stated in its last Opinion.
         self._max_open_of: dict[str, int] = {}
         self._places = Places(context.clock, LEAST_OPEN)
         self._waiting = FairQueue(RunningCheck.holder, self._places)
         self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
-        # By the time and items of a Suspect in flight.
+        # The rounds whose Suspect is in flight, by that command's time and items.
         self._proposed: dict[tuple[int, tuple[Suspicion, ...]], Round] = {}
         self._last_at_ms = 0
-        # By the position of a Suspect in the log.
+        # The committed rounds, by the log position of their Suspect.
         self._rounds: dict[int, Round] = {}
 
     @property
     def has_room(self) -> bool:
-        """True if less urgent questions would not delay others."""
+        """True if a low-priority question can be asked without delaying others."""
         return len(self._open) + len(self._waiting) < MAX_ITEMS
 
     @property
     def room(self) -> int:
-        """How many more questions would be asked at once."""
+        """How many more questions could be opened without queueing."""
         return max(0, self._max_open() - len(self._open) - len(self._waiting))
 
     def _max_open(self) -> int:
@@ -172,7 +174,7 @@ class SecondOpinion:
             self._wake.set()
 
     def asked_before(self, time_s: float) -> list[RunningCheck]:
-        """Return the checks whose questions wait for room since before a time."""
+        """Return the checks whose questions have been queued since before a time."""
         return self._waiting.older_than(time_s)
 
     def withdraw(self, checked: RunningCheck) -> None:
@@ -183,7 +185,7 @@ class SecondOpinion:
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
-        """Note the position of our own Suspect, which comes before any answer to it."""
+        """Record the position of our own Suspect, which precedes all its answers."""
         asked = self._proposed.pop((command.at_ms, command.items), None)
         if asked is not None:
             self._rounds[position] = asked
@@ -260,7 +262,8 @@ class SecondOpinion:
                 if is_alone or question.is_answered:
                     self._decide(asked, question)
                 elif self._close(question):
-                    # The leader may be cut off from the others, too: no verdict.
+                    # No verdict: the leader may be partitioned from the other replicas,
+                    # too.
                     self._asker.undecided(question.checked)
         except RegistryError:
             for question in questions:
@@ -326,7 +329,7 @@ _AskedId = tuple[int, Suspicion]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Asked:
-    """A question of the leader, as another replica got it."""
+    """A question from the leader, as a follower received it."""
 
     suspicion: Suspicion
     position: int
@@ -336,7 +339,7 @@ class _Asked:
 
 
 class OpinionGiver(Listener):
-    """Answers the questions of another replica that leads."""
+    """Answers the leader's questions on the other replicas."""
 
     def __init__(
         self,
@@ -346,7 +349,7 @@ class OpinionGiver(Listener):
         ports: OpenPorts,
         max_probes: int = 0,
     ) -> None:
-        """``max_probes`` is the room for checks, which a follower does not run."""
+        """``max_probes`` is the limit for checks, which is unused on a follower."""
         self._context = context
         self._clock = context.clock
         self._node_id = context.view().node_id
@@ -355,8 +358,8 @@ class OpinionGiver(Listener):
         self._settings = settings
         self._lane = context.pacer.lane("opinions")
         self._max_open = self._fitting = max(LEAST_OPEN, max_probes)
-        # The leader's count is not enough: the probes of a question that was withdrawn,
-        # or asked by a former leader, go on.
+        # A follower needs its own limit. The leader's count misses the probes that
+        # still run for withdrawn questions, or for a former leader's questions.
         self._places = Places(context.clock, self._max_open)
         self._of_checks: FairQueue[_Asked] = FairQueue(
             attrgetter("holder"), self._places
@@ -374,7 +377,7 @@ class OpinionGiver(Listener):
         self._fitting = min(self._max_open, LEAST_OPEN + spare_probes)
 
     def restored(self) -> None:
-        """Each question is compared with the catalog just before its probe."""
+        """Do nothing: each question is checked against the catalog before its probe."""
 
     def suspected(self, position: int, command: Suspect) -> None:
         if command.replica == self._node_id:
@@ -427,7 +430,8 @@ class OpinionGiver(Listener):
     async def _probe(self, asked: _Asked) -> None:
         await self._lane.pause()
         probes = self._probes(asked)
-        if len(probes) == 1:  # It begins in this task, where the pacer times it.
+        # Await a single probe in this task, so that the pacer measures it.
+        if len(probes) == 1:
             results = [await probes[0]]
         else:
             results = await asyncio.gather(*probes)

@@ -1,17 +1,20 @@
-"""The leader's duty to unlist the copies that have died together with their sync.
+"""A leader task that unlists the copies that have died together with their sync.
 
     sync silent --> probe the ports of its machine --> fail twice --> second opinion
-                                                                  --> unhealthy
+                                                                      --> unhealthy
     the port answers, or the sync is back ----------------------------> healthy
 
-1. Silence alone unlists nothing. Only a replica at which the port has once answered
-   votes against a copy: see ``open_ports``.
-2. A sync that cannot read its source is silent, too: it says nothing of its copies.
-3. Silence is measured in lease time, so a registry without a leader silences no sync.
-4. If most of these copies fail together, on several machines, the network is the
-   likelier cause. Then the verdicts are held back, like a mass expiry.
-5. A new leader takes a verdict back only if the port answers, or if it has itself seen
-   the sync report. After a restart, every sync seems to have just reported.
+1. A silent sync alone unlists nothing. A replica votes against a copy only if it has
+   reached the copy's port before: see ``open_ports``.
+2. A sync that cannot read its source counts as silent, too, because it has no news
+   about its copies.
+3. Silence is measured in lease time, so no sync counts as silent just because the
+   registry had no leader.
+4. If most of these copies fail together, on several machines, a network failure is the
+   more likely cause. The verdicts are then held back, as in a mass expiry.
+5. A new leader reverses a verdict only if the port responds, or if that leader has
+   itself seen the sync report. (After a restart, every sync seems to have just
+   reported.)
 """
 
 import asyncio
@@ -41,9 +44,9 @@ from registry.state.catalog.records import Slot
 from registry.state.catalog.syncs.syncs import GONE_S, REPORT_EACH_S, SyncRecord
 
 LOOK_EACH_S = 1.0
-# How often the others are asked about a port that has never answered the leader.
+# How often the other replicas are asked about a port that the leader has never reached.
 ASK_EACH_S = 30.0
-# As long as the leases of a mass expiry are held back by default.
+# How long verdicts are held back. A mass expiry holds leases equally long by default.
 HOLD_S = 300.0
 
 log = structlog.get_logger()
@@ -72,7 +75,7 @@ class SilentSyncs(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the catalog again."""
+        """Do nothing: only followers get snapshots, and a new leader rereads all."""
 
     def suspected(self, position: int, command: Suspect) -> None:
         if self._leadership is not None:
@@ -88,7 +91,7 @@ class SilentSyncs(Listener):
 
     @property
     def held(self) -> int | None:
-        """During a hold, the copies whose end would be a loss; otherwise None."""
+        """During a hold, the number of held copies that are needed. Else None."""
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
 
@@ -105,7 +108,7 @@ class SilentSyncs(Listener):
 
 
 class _Voice(Enum):
-    """What a leader has heard of a sync."""
+    """Whether a sync is reporting, as far as this leader knows."""
 
     SILENT = auto()
     # Its last report is recent, but it may not have corrected its copies yet.
@@ -116,12 +119,12 @@ class _Voice(Enum):
 @dataclass(slots=True)
 class _Sync:
     voice: _Voice
-    # The report with which it got this voice.
+    # The position of the report at which the sync entered this state.
     position: int
 
 
 class _Leadership:
-    """What the duty knows while this replica leads."""
+    """The state of ``SilentSyncs`` for one term of this replica's leadership."""
 
     def __init__(self, duty: SilentSyncs) -> None:
         self._duty = duty
@@ -136,17 +139,18 @@ class _Leadership:
             self, duty.ports, self._clock, duty.max_probes
         )
         self._statuses = StatusChanges(context, self._checks, failed=self._look_again)
-        # The checks that most replicas have found dead since the last look.
+        # The checks that most replicas have found dead since the last round.
         self._dead: dict[RunningCheck, None] = {}
-        # The ports that may have answered only the others, in the order of their turns.
+        # The ports that the leader has never reached, queued for a second opinion.
+        # Other replicas may have reached them.
         self._unsure: dict[RunningCheck, None] = {}
-        # The unsure ports whose last probe has failed at the other replicas.
+        # The ports in ``_unsure`` whose last probe failed at the other replicas.
         self._failed_there: set[RunningCheck] = set()
         self._held_since_s: float | None = None
-        # When to judge again whether that hold goes on.
+        # When to decide again whether the hold continues.
         self._judge_s = 0.0
         self.opinions = SecondOpinion(context, self)
-        # The copies to compare with the catalog at the next look.
+        # The copies to compare with the catalog in the next round.
         self.outdated: dict[InstanceKey, None] = {}
         self.needed = 0
 
@@ -258,7 +262,7 @@ class _Leadership:
             self.opinions.ask(checked)
 
     def _ask_about_unsure(self) -> None:
-        """They get the room that surer questions leave."""
+        """Ask about unsure ports, using the capacity that other questions leave."""
         room = 0 if self.is_holding else self.opinions.room
         for checked in list(islice(self._unsure, room)):
             del self._unsure[checked]
@@ -278,14 +282,14 @@ class _Leadership:
             self._unsure[checked] = None
 
     def undecided(self, checked: RunningCheck) -> None:
-        """The next failed probe asks again."""
+        """Do nothing: the next failed probe asks again."""
 
     def _list_again(self, checked: RunningCheck) -> None:
         if (slot := self._catalog.instances.slot(checked.key)) and _is_unlisted(slot):
             self._statuses.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
 
     async def _unlist_dead(self) -> None:
-        """Give the verdicts, unless they are held back. Later probes repeat them."""
+        """Unlist the dead copies, except during a hold. Later probes will retry."""
         is_due = self._held_since_s is not None and self._clock.now_s() >= self._judge_s
         if self._dead or is_due:
             await self._judge_hold()
@@ -325,7 +329,10 @@ class _Leadership:
             )
 
     def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
-        """The syncs of one broken network fall silent within one report's time."""
+        """True if the copy's sync has missed reports, and its port has not passed.
+
+        If a network breaks, all its syncs fall silent within one report interval.
+        """
         record = self._catalog.syncs.records.get(sync)
         if record is None or record.is_applied:
             return False
@@ -335,7 +342,7 @@ class _Leadership:
 
 
 def _is_unlisted(slot: Slot) -> bool:
-    """True if this duty has made a copy unhealthy."""
+    """True if this task has marked the copy unhealthy."""
     return kind_of(slot.cause) is CauseKind.PORT_CLOSED
 
 

@@ -4,18 +4,18 @@
         ^----------- anything else ------------'
 
 A *standing order* tells a worker to probe a check at its interval. The worker decides
-nothing. It returns the check at the first result that differs from the last one, and
-if it has no room for the probe. From there on, the check takes the usual way.
+nothing. It returns the check to the leader as soon as a result differs from the last
+one, or if it has no capacity for the probe. The leader then handles the check as usual.
 
 1. A check is in the scheduler or has one standing order, never both.
 2. Only a reported pass renews a lease. An order by itself proves nothing.
 3. The leader recalls an order when anything happens to its instance. A probe in
    progress finishes, and its result comes back with the check.
-4. All orders end when the workers change, as when one dies or hangs. The checks keep
-   their due times, so they count as late. A probe may then be made twice, so a request
-   that must not be repeated gets no order.
-5. Orders run only while the workers use less than half of the room for probes, and
-   their probes reduce the scheduler's room. So the scheduler alone deals with a
+4. All orders end when the set of workers changes, as when one dies or hangs. The checks
+   keep their due times, so they count as late. A probe may then be made twice, so a
+   request that must not be repeated gets no order.
+5. Orders run only while the workers use less than half of the probe limit, and their
+   probes count against the scheduler's limit. So only the scheduler has to deal with a
    shortage.
 6. A worker that lacks CPU keeps its orders, and reports its lag. Returning them would
    cost more CPU, so the overload would never end. The leader recalls an order before
@@ -45,7 +45,10 @@ _numbers = count(1)
 
 
 class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Times are monotonic, and the same in all processes."""
+    """An order to probe one check periodically.
+
+    Times are monotonic, and the same in all processes.
+    """
 
     number: int
     target: ProbeTarget
@@ -53,7 +56,7 @@ class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
     holder: str
     due_s: float
     period_s: float
-    # Those of the pass that the leader knows.
+    # The result that the leader last saw. A different result ends the order.
     cause: str
     is_warning: bool
 
@@ -62,16 +65,16 @@ class Workers(Prober, Protocol):
     """Other processes that probe. They report to ``standing``, if there is one."""
 
     standing: StandingOrders | None
-    # Together they begin no probe of an order while they have so many probes.
+    # The workers start no probe for an order while they have this many probes in total.
     room: int
 
     @property
     def take_orders(self) -> bool:
-        """True if there are workers, and they have room and memory for more."""
+        """True if there are workers, with capacity and memory for more orders."""
 
     @property
     def repeating(self) -> int:
-        """The probes of orders in flight, as last reported."""
+        """The number of standing-order probes in flight, as last reported."""
 
     def stand(self, order: StandingOrder) -> None:
         """Give an order to the worker of its address."""
@@ -99,12 +102,12 @@ class _Given(msgspec.Struct, gc=False):
     checked: RunningCheck
     period_s: float
     due_s: float
-    # If it is recalled: the latest time for its next probe.
+    # For a recalled order, the latest time for the check's next probe.
     by_s: float = inf
 
 
 class StandingOrders:
-    """The orders of one leadership. Without ``workers`` there are none."""
+    """The standing orders of the current leader. Empty if there are no workers."""
 
     def __init__(
         self,
@@ -117,7 +120,8 @@ class StandingOrders:
         self._owner, self._scheduler = owner, scheduler
         self._workers, self._clock = workers, clock
         self._given: dict[int, _Given] = {}
-        # Orders that no worker has any more, and since when some have been waiting.
+        # The orders that the workers have dropped, and since when the oldest has been
+        # waiting to return to the scheduler.
         self._ended: list[int] = []
         self._ended_s = inf
         self._has_ended = asyncio.Event()
@@ -144,21 +148,21 @@ class StandingOrders:
         return max(0.0, self._clock.now_s() - self._ended_s)
 
     def limit(self, max_at_once: int) -> None:
-        """Change the room for all probes, including the scheduler's."""
+        """Change the limit on all concurrent probes, including the scheduler's."""
         self._max_at_once = max_at_once
         if self._workers is not None:
             self._workers.room = max_at_once // 2
         self.share_room()
 
     def share_room(self) -> None:
-        """Leave to the scheduler what the probes of orders do not take."""
+        """Give the scheduler the part of the limit that standing orders do not use."""
         most = self._max_at_once
         self._scheduler.limit(most - min(self.repeating, most // 2))
 
     def give(
         self, checked: RunningCheck, result: ProbeResult, due_s: float, period_s: float
     ) -> None:
-        """Move a check that has just passed to a worker. It needs ``has_room``."""
+        """Move a check that has just passed to a worker. Requires ``has_room``."""
         target = checked.plan.target
         if self._workers is None or not target.may_be_repeated:
             return
@@ -184,7 +188,7 @@ class StandingOrders:
         self._given.pop(checked.order, None)
 
     def take_passes(self, passes: Sequence[Pass]) -> None:
-        """Take a part of a worker's report."""
+        """Process the passes in a worker's report."""
         find, passed_again = self._given.get, self._owner.passed_again
         try:
             for number, started_s, took_s in passes:
@@ -195,7 +199,7 @@ class StandingOrders:
             self._scheduler.fail(defect)
 
     def take_back(self, returned: Sequence[Returned]) -> None:
-        """Take the checks that a worker has returned, after its passes."""
+        """Process the checks that a worker has returned. Call after ``take_passes``."""
         try:
             for number, started_s, result in returned:
                 if (given := self._given.pop(number, None)) is None:
@@ -228,7 +232,7 @@ class StandingOrders:
             self._ended_s = inf
 
     def close(self) -> None:
-        """End all orders with the leadership."""
+        """End all orders, because this replica no longer leads."""
         self._given.clear()
         if self._workers is not None:
             self._workers.standing = None

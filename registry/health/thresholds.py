@@ -1,8 +1,8 @@
-"""Judges one check: what follows from a probe, and when the next one is due.
+"""Judges one check: what a probe's result means, and when the next probe is due.
 
-Pure. The status is always the catalog's (``follow``). A judgement only says what should
-be proposed, and repeats it with each probe until the catalog shows it, so a lost
-proposal needs no further care.
+This module does no I/O. The catalog is the source of truth for the status (``follow``).
+A judgement only says what should be proposed, and repeats that after each probe until
+the catalog shows it. So a lost proposal needs no special handling.
 
     starting, healthy --`failures` failed in a row--> SUSPECT (second opinion)
     unhealthy --failed, every 300 s--> SUSPECT: the other replicas may reach it
@@ -18,19 +18,20 @@ Time from the start of one probe to the start of the next:
     unhealthy                    1, 2, 4 ... s up to the interval
     passed, but not yet enough   1 s; held as flapping: 1, 1, 2, 4 ... s
 
-A strict check (``Plan.is_strict``) has none of these quicker paces, and is never held
-as flapping: its client has asked for exactly its numbers. It is only probed sooner when
-a change was due and did not get into the log.
+A strict check (``Plan.is_strict``) gets none of these shorter delays, and is never held
+as flapping, because its client has asked for an exact interval and thresholds. It is
+probed sooner only when a status change failed to commit.
 
-After `failures` the interval applies again, so that a leader that is cut off does not
-probe every second what the others reach.
+After `failures` failed probes the interval applies again, so that a partitioned leader
+does not probe an instance every second that the other replicas can reach.
 
 If the lease would end before the next probe, the other replicas are asked before
-`failures` is reached: their success may be the instance's only proof of life. This
-happens when thousands of targets hang at once. A probe that says nothing about the
-instance (`is_inconclusive`) does not count, and is repeated after at most 10 s. If
-the registry only stood still, the quick pace applies: while thousands of targets hang,
-each short pause hits some of them.
+`failures` is reached, because their success may be the instance's only proof of life.
+This happens when thousands of targets hang at once.
+
+An inconclusive probe does not count, and is repeated after at most 10 s. If the
+registry was merely stalled, the probe is repeated after 1 s: while thousands of targets
+hang, every short stall affects some of their probes.
 """
 
 import math
@@ -44,16 +45,16 @@ from registry.model import Status
 from registry.state.catalog.causes import cause_texts
 
 SOON_S = 1.0
-# A new registration is probed at the quick pace for at most so long.
+# A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
 OURS_PACE_S = 10.0
-# A question usually takes so long beside the time-out of the probes. A lease allows
-# ``plan.OPINIONS_S`` for it.
+# The usual time for a second opinion, in addition to the probes' timeout. A lease
+# allows ``check_plan.OPINIONS_S`` for it.
 ANSWERED_S = 2.0
-# How often the others are asked about an unhealthy instance. It may have recovered, and
-# only the leader cannot reach it.
+# How often the other replicas are asked about an unhealthy instance. It may have
+# recovered, with only the leader unable to reach it.
 ASKED_AGAIN_S = 300.0
-# The same for a container that may still start.
+# How often they are asked about a container that may still be starting.
 ASKED_AT_START_S = 30.0
 FLAPPING_CHANGES = 5
 FLAPPING_INTERVALS = 5
@@ -61,7 +62,7 @@ _REMEMBERED_CHANGES = 16
 
 
 class Result(Protocol):
-    """The part of ``ports.ProbeResult`` that counts here."""
+    """The fields of ``ports.ProbeResult`` that a judgement needs."""
 
     @property
     def passed(self) -> bool: ...
@@ -83,35 +84,37 @@ class ProbeAction(Enum):
     """What to do after a probe."""
 
     NOTHING = "nothing"
-    # Too many failures in a row: unhealthy, if the others agree.
+    # Too many failures in a row. Mark it unhealthy if the other replicas agree.
     SUSPECT = "suspect"
-    # Turn healthy.
+    # Mark it healthy.
     PASS = "pass"
-    # Keep it unhealthy because it is flapping, and say so.
+    # Keep it unhealthy, with flapping as the cause.
     HOLD = "hold"
 
 
 class Step(msgspec.Struct, frozen=True, gc=False):
-    """What follows from one probe."""
+    """The action to take after a probe, and the delay until the next probe."""
 
     action: ProbeAction
     # Empty if there is nothing to do.
     cause: str
     # From the start of this probe to the start of the next.
     delay_s: float
-    # The first success of a new registration. Then its probes can be spread in time.
+    # True for a new registration's first success. The caller then randomizes the delay,
+    # to spread the probes in time.
     is_first: bool = False
 
 
 class Judgement(msgspec.Struct, gc=False, eq=False):
-    """What is known of one check under this leader.
+    """The current leader's state for judging one check.
 
-    ``failures`` and ``passes`` count those in a row, so at least one of them is 0.
+    ``failures`` and ``passes`` count consecutive results, so at least one of them is 0.
     """
 
     _plan: Plan
     status: Status
-    # When this leader took over from another. Then the check begins at the slow pace.
+    # When this leader took over, for a check that existed before. Such a check starts
+    # at its normal interval.
     begun_s: float = math.inf
     is_expired: bool = False
     # Until then, failed probes leave a starting instance as it is.
@@ -122,12 +125,12 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     _asked_s: float = -math.inf
     # When the last probe ended.
     _seen_s: float | None = None
-    # The last proof of life: a passed probe, or the answer of the others. At first the
-    # one that the former leader put into the log.
+    # The time of the last proof of life: a passed probe, or a pass at the other
+    # replicas. Initially it is the former leader's last renewal.
     _life_s: float = 0.0
     _changes_s: tuple[float, ...] = ()
     _passing_since_s: float | None = None
-    # Until then, a new registration is probed at the quick pace.
+    # Until this time, a new registration is probed every ``soon_s``.
     _warm_until_s: float = -math.inf
     # Failed probes since it turned unhealthy: the exponent of the back-off.
     _backoff: int = 0
@@ -148,7 +151,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         now_s: float,
         former: Judgement | None = None,
     ) -> Judgement:
-        """Begin with a new registration. It inherits only the flapping."""
+        """Start judging a new registration. It inherits only the flapping history."""
         judgement = cls(plan, status)
         judgement._warm_until_s = now_s + min(plan.interval_s, WARM_S)
         judgement._backoff = 0
@@ -158,11 +161,12 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
             if former.status is not status:
                 judgement._note_change(now_s)
             if judgement._recent_changes(now_s) >= FLAPPING_CHANGES:
-                judgement.failures = plan.failures - 1  # The next one is enough.
+                # It is flapping, so one failure is enough.
+                judgement.failures = plan.failures - 1
         return judgement
 
     def follow(self, status: Status, *, is_expired: bool, now_s: float) -> bool:
-        """Take over the status in the catalog; True if it has just turned unhealthy."""
+        """Adopt the catalog's status. Return True if it has just turned unhealthy."""
         self.is_expired = is_expired
         if status is self.status:
             return False
@@ -196,19 +200,23 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         self.passes += 1
 
     def last_renewed(self, at_s: float) -> None:
-        """The lease is older than usual if the former leader's probes failed, too."""
+        """Correct the assumed time of the last proof of life, if it was earlier.
+
+        The lease is older than usual if the former leader's probes failed, too.
+        """
         self._life_s = min(self._life_s, at_s)
 
     def others_disagreed(self, now_s: float) -> None:
-        """Note that the others disagreed: ask them again after as many failures.
+        """Record that the other replicas reached the instance.
 
-        Or earlier, if the lease would end before, as their answer is its proof of life.
+        They are asked again after another `failures` failed probes. If the lease would
+        end before that, they are asked earlier, since their answer is what renews it.
         """
         self._ask_after = self.failures + self._plan.failures
         self._asked_s = self._life_s = now_s
 
     def may_still_start(self, now_s: float) -> bool:
-        """True if the check has never passed, and that is no failure yet."""
+        """True if the check has never passed, and is still in its startup period."""
         return self.status is Status.STARTING and now_s < self.starts_until_s
 
     def silence_s(self, now_s: float) -> float:
@@ -217,7 +225,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     @property
     def is_ailing(self) -> bool:
-        """True if the next probe may well take its whole time-out."""
+        """True if the next probe is likely to take its whole timeout."""
         is_untried = self._warm_until_s > -math.inf
         return self.status is Status.UNHEALTHY or self.failures > 0 or is_untried
 
@@ -234,7 +242,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     @property
     def soon_s(self) -> float:
-        """The quick pace."""
+        """The short delay for quick retries. A strict check keeps its interval."""
         plan = self._plan
         return plan.interval_s if plan.is_strict else min(SOON_S, plan.interval_s)
 

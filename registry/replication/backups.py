@@ -1,4 +1,4 @@
-"""A directory of snapshots, as `registry snapshot save DIR` fills it.
+"""Manages the directory of snapshots that `registry snapshot save DIR` fills.
 
 The content of the files decides which snapshot is the newest. Their names are times,
 and a clock may have been wrong.
@@ -6,7 +6,8 @@ and a clock may have been wrong.
 1. Within one cluster, the snapshot with the later term and index is newer, as in Raft.
 2. The id of a restored cluster records the cluster that its catalog came from. The
    restored cluster is newer than that origin. It is also newer than the clusters that
-   began after the origin and existed at the restore: the operator decided against them.
+   began after the origin and existed at the time of the restore, because the operator
+   chose not to restore those.
 3. In all other cases the operator must choose. A cluster that began with empty disks
    knows only what was registered since; two clusters may also save into one directory.
 
@@ -48,23 +49,25 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# Appended to the name of the last file that has what the newer ones lack.
+# Suffixes for a file that is kept because it is the last one with verified content,
+# keys or tokens.
 SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
-# This many snapshots of other clusters always stay.
+# At least this many snapshots of other clusters are kept.
 OTHERS = 10
-# Without room for this many more snapshots, only OTHERS of the other clusters' stay.
+# If the disk has no room for this many more snapshots, only OTHERS snapshots of other
+# clusters are kept.
 ROOM = 2
 # How many names are tried for a new file.
 MAX_TRIED = 60
-# How many files are read whole, to help the operator choose.
+# How many files are read in full, to help the operator choose.
 MAX_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Saved:
-    """One file, as far as its first and last frame tell."""
+    """A snapshot file, with the metadata from its first and last frame."""
 
     path: Path
     meta: SavedMeta
@@ -81,7 +84,7 @@ class Saved:
 
     @property
     def at_ms(self) -> int:
-        """When it was saved, by the clock of the replica; else by its name."""
+        """When it was saved, by the replica's clock or else by the file's name."""
         if self.meta.saved_at_ms:
             return self.meta.saved_at_ms
         with suppress(ValueError):
@@ -107,19 +110,22 @@ class Pruned:
     """What ``prune`` has removed, and what is left."""
 
     removed: tuple[str, ...]
-    # Snapshots of the cluster that was saved, and of others.
+    # How many snapshots are left of the saved cluster, and of other clusters.
     own: int
     others: int
     other_clusters: int
     damaged: dict[str, str]
-    # Older snapshots of the cluster that have a later time in their names.
+    # How many older snapshots of the cluster have a later time in their names.
     misnamed: int
-    # The cluster's newest snapshot with a higher index than the file just saved.
+    # The cluster's newest snapshot with a higher index than the file just saved, which
+    # means that writes were lost. Empty if there is none.
     lost: str
-    # The newest snapshot of a former cluster. It is set at the first snapshot of a
-    # cluster that was not restored from any of them: all disks may have been lost.
+    # The newest snapshot of a former cluster, or empty. It is set only at the first
+    # snapshot of a cluster that was not restored from any former one, since all disks
+    # may then have been lost.
     former: str
-    # Older snapshots that have stayed, by what the new one lacks.
+    # Older snapshots that were kept because they have something that the new one lacks,
+    # keyed by that thing.
     restorable: dict[str, Path]
 
 
@@ -129,7 +135,7 @@ class Candidate:
 
     saved: Saved
     summary: Summary | None
-    # Snapshots of this cluster in the directory.
+    # How many snapshots of this cluster the directory holds.
     count: int
 
 
@@ -139,7 +145,7 @@ class Undecided(ArchiveRefused):
     def __init__(self, why: str, candidates: Sequence[Candidate], more: int) -> None:
         super().__init__(why)
         self.candidates = candidates
-        # The number of further clusters, whose snapshots are smaller.
+        # How many further clusters are not shown. Their snapshots are smaller.
         self.more = more
 
 
@@ -172,7 +178,7 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
             os.link(temporary, path)
         except FileExistsError:
             continue
-        except OSError:  # This file system has no links.
+        except OSError:  # This file system has no hard links.
             if path.exists():
                 continue
         return path
@@ -218,7 +224,7 @@ def _link(path: Path, aside: Path) -> None:
     aside.unlink(missing_ok=True)
     try:
         os.link(path, aside)
-    except OSError:  # This file system has no links.
+    except OSError:  # This file system has no hard links.
         path.rename(aside)
 
 
@@ -229,7 +235,7 @@ def names_in(directory: Path) -> list[str]:
 
 
 def find(directory: Path) -> SnapshotListing:
-    """Look at each snapshot in a directory. Raises ArchiveRefused."""
+    """List the snapshots in a directory, by cluster. Raises ArchiveRefused."""
     found = SnapshotListing()
     for name in names_in(directory):
         try:
@@ -265,17 +271,17 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
 
 
 def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned:
-    """Remove old snapshots from the directory of ``just_saved``, which always stays.
+    """Remove old snapshots from the directory of ``just_saved``, but never that file.
 
-    The newest ``keep`` snapshots of its cluster stay, and as many of all other clusters
-    together: first the newest of each, then the second of each. So a new cluster does
-    not push out the former cluster's snapshots. If there are more clusters than that,
-    the clusters whose newest snapshot is the smallest go first. The number for other
-    clusters is at least OTHERS, and exactly OTHERS if the disk has little room. Damaged
-    files are not counted, and stay. Raises ArchiveRefused.
+    The newest ``keep`` snapshots of its cluster are kept. The same number is kept for
+    all other clusters together: first the newest of each, then the second of each. So a
+    new cluster does not push out the former cluster's snapshots. If there are more
+    clusters than that, those whose newest snapshot is the smallest are removed first.
+    The number for other clusters is at least OTHERS, and exactly OTHERS if the disk is
+    nearly full. Damaged files are not counted, and are kept.
 
-    For each thing that the new file's ``summary`` lacks, one more stays: the newest of
-    the cluster's older files that has it.
+    For each thing that the new file's ``summary`` lacks, the cluster's newest older
+    file that has it is kept, too. Raises ArchiveRefused.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -328,7 +334,7 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
 
 
 def _continues(own: list[Saved], others: list[list[Saved]]) -> bool:
-    """Tell whether a cluster was restored from another, or is the only cluster."""
+    """True if a cluster was restored from one of the others, or is the only one."""
     cluster_id = own[0].cluster_id
     return not others or any(came_from(cluster_id, o[0].cluster_id) for o in others)
 
@@ -346,7 +352,7 @@ def _size_bytes(files: list[Saved]) -> int:
 def newest_in(directory: Path) -> Newest:
     """Return the newest snapshot in a directory.
 
-    Raises Undecided if the files do not tell, and ArchiveRefused.
+    Raises Undecided if the files do not show which is newest, and ArchiveRefused.
     """
     found = find(directory)
     if found.unreadable:
@@ -391,13 +397,13 @@ def _last_cluster(clusters: list[list[Saved]]) -> list[Saved] | None:
 
 
 def _is_after(files: list[Saved], other: list[Saved]) -> bool:
-    """Tell whether a cluster began after the last snapshot of another."""
+    """True if a cluster began after the last snapshot of another."""
     begins = first_index(files[0].cluster_id)
     return begins > other[0].meta.index and files[-1].at_ms >= other[0].at_ms
 
 
 def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
-    """Return the earlier clusters that no restore has given up for this cluster."""
+    """Return the other clusters that no restore has abandoned in favor of this one."""
     while others:
         origin = next(
             (o for o in others if came_from(files[0].cluster_id, o[0].cluster_id)), None
@@ -414,7 +420,7 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
 
 
 def _undecided(why: str, clusters: list[list[Saved]]) -> Undecided:
-    """Read the newest snapshots whole, the largest first."""
+    """Build the error, reading the newest snapshots of the largest clusters in full."""
     clusters = sorted(clusters, key=_size_bytes, reverse=True)
     shown = [_candidate(files) for files in clusters[:MAX_SHOWN]]
     return Undecided(why, shown, len(clusters) - len(shown))

@@ -10,13 +10,14 @@ from registry.replication.shared import Shared
 from registry.replication.write_queue import WriteQueue
 from registry.state.catalog.outcomes import Code
 
-# The commands of a group together stay below the largest entry that the log takes.
+# The limits of one group, which keep it below the log's maximum entry size.
 MAX_IN_GROUP = 64
 MAX_GROUP_BYTES = 32 * 1024
 # The deadlines within a group differ by no more than this.
 SAME_DEADLINE_S = 0.05
 
-# The index of a group, and the codes of those that failed by place; None: withdrawn.
+# A group's log index, and the codes of its failed commands by their position in the
+# group. None means that the command was withdrawn.
 Outcomes = Shared[tuple[int, dict[int, Code | None]]]
 
 
@@ -33,7 +34,7 @@ class _Group(msgspec.Struct):
 
 
 class CommandGroups:
-    """The commands of two turns of the loop share a task and a proposal."""
+    """Batches the commands of two turns of the event loop into one proposal."""
 
     def __init__(
         self,
@@ -42,11 +43,12 @@ class CommandGroups:
         *,
         counts_bytes: bool = False,
     ) -> None:
-        """A group takes a place in ``queue`` for each command, or for each byte."""
+        """``queue`` counts a group's commands, or its bytes if ``counts_bytes``."""
         self._counts_bytes = counts_bytes
         self._proposals = proposals
         self._queue = queue
-        # By schema, since one that is not agreed yet refuses a whole group.
+        # The groups that are still gathering, by schema. Schemas are not mixed, because
+        # one that is not agreed yet would get the whole group refused.
         self._open: dict[int, _Group] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -62,8 +64,9 @@ class CommandGroups:
         deadline_s: float,
         extra_bytes: int = 0,
     ) -> tuple[Outcomes, int]:
-        """Propose a command, unless it is abandoned by then. Also return its place.
+        """Add a command to a group. Return the group's future, and its position.
 
+        The command is withdrawn if ``is_abandoned`` returns True before it is proposed.
         A command that takes long to apply counts as ``extra_bytes`` larger.
         """
         group, encoded = self._open.get(command.schema), encode(command)

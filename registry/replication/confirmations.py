@@ -1,7 +1,7 @@
 """Confirms that this replica has applied every acknowledged write, for any client.
 
-A client with a wrong token can ask for that. So it never writes to the log, and all
-callers share at most 100 rounds a second.
+Even a client with an invalid token can trigger a confirmation. So a confirmation never
+writes to the log, and all callers share at most 100 rounds a second.
 """
 
 import asyncio
@@ -10,12 +10,12 @@ from registry.ports import Consensus
 from registry.replication.readiness import is_leader_silent
 from registry.replication.shared import Shared
 
-# The least time between two rounds, and the most that one takes.
+# The minimum time between two rounds, and the deadline of a round.
 APART_S, WITHIN_S = 0.01, 1.0
 
 
 class Confirmations:
-    """A caller only joins a round that has not begun."""
+    """Shares rounds among callers. A caller only joins a round that has not begun."""
 
     def __init__(self, consensus: Consensus) -> None:
         self._consensus = consensus

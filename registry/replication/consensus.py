@@ -1,7 +1,7 @@
 """Implements `ports.Consensus` with a replica of the cluster.
 
 It translates the cluster's errors. Every request needs the view of the cluster, so the
-view is kept for a moment.
+view is cached briefly.
 """
 
 import asyncio
@@ -118,7 +118,7 @@ class ReplicaConsensus:
         return index
 
     async def read_barrier(self, *, deadline_s: float) -> int:
-        """The same without an entry in the log; see ``Consensus``."""
+        """Like ``barrier``, but without a log entry; see ``Consensus``."""
         try:
             index = await self._replica.read_barrier(deadline_s=deadline_s)
         except cluster_errors.ClusterError as error:
@@ -127,7 +127,7 @@ class ReplicaConsensus:
         return index
 
     async def catch_up(self, *, deadline_s: float) -> bool:
-        """The same, or else False; see ``Consensus``."""
+        """Like ``read_barrier``, but return False on failure; see ``Consensus``."""
         try:
             index = await self._replica.catch_up(deadline_s=deadline_s)
         except cluster_errors.ClusterError:
@@ -170,7 +170,7 @@ class ReplicaConsensus:
         return await self._replica.wait_applied(index, deadline_s=deadline_s)
 
     async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
-        """Wait for the disk, too; see ``Consensus``."""
+        """Wait until an index is also stored on disk; see ``Consensus``."""
         return await self._replica.wait_stored(index, deadline_s=deadline_s)
 
     def may_apply(self, part: bytes) -> bool:
@@ -197,7 +197,8 @@ class ReplicaConsensus:
                     for m in view.members
                 )
                 view = replace(view, members=tuple(members))
-            # ``waiting_for`` says already which peers refuse this replica, and why.
+            # Skip the peers that refuse this replica: ``waiting_for`` already names
+            # them, with the reason.
             unsaid = {
                 peer: trouble.text
                 for peer, trouble in problems.items()
@@ -211,12 +212,12 @@ class ReplicaConsensus:
         return view
 
     def forget_view(self) -> None:
-        """Read the status again at the next call, after a change on purpose."""
+        """Drop the cached view, after an operation that has changed the cluster."""
         self._view = None
 
 
 def with_reasons(waiting_for: str, problems: Mapping[str, str]) -> str:
-    """Put behind each peer why it is out of reach."""
+    """Add to each peer in ``waiting_for`` the reason why it is unreachable."""
     awaited, is_named, missing = waiting_for.partition(OUT_OF_REACH)
     names = {*missing.split(", "), *problems} if is_named else problems
     reasons = "; ".join(

@@ -61,7 +61,10 @@ class Observer(DutyObserver, RoutingObserver, Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class ReplicaContext:
-    """The catalog, the way into the log, and all that tests and simulation replace."""
+    """A replica's state machines, its access to the log, and its replaceable parts.
+
+    Tests and the simulation replace parts such as the clock and the randomness.
+    """
 
     catalog: Catalog
     listen: Callable[[Listener], None]
@@ -90,9 +93,9 @@ class ReplicaContext:
         command: Drain | Expect | ReportSync | SetPolicy,
         deadline_s: float,
     ) -> Applied[Outcome]:
-        """Propose a client's command, and again in the reserve if its user may.
+        """Propose a client's command. At a limit, retry in the reserve if allowed.
 
-        Raises like ``Proposals``, and at the limit.
+        Raises like ``Proposals``, and the limit's own error if the limit is reached.
         """
         code, error, text = _FULL[limit]
         while True:

@@ -1,4 +1,4 @@
-"""Data directories of stopped replicas, and new clusters in them."""
+"""Reads the data directories of stopped replicas, and starts new clusters in them."""
 
 import os
 import secrets
@@ -27,7 +27,7 @@ from registry.replication.snapshot_files import (
 
 
 def came_from(cluster_id: str, former_id: str) -> bool:
-    """Tell whether a restored cluster began with the catalog of another.
+    """True if a restored cluster began with the catalog of another.
 
     The ids of clusters that earlier versions restored do not record their origin.
     """
@@ -41,7 +41,7 @@ def origin_mark(cluster_id: str) -> int:
 
 
 class StoppedReplica:
-    """The state in a data directory. No replica can start in it meanwhile."""
+    """The state in a data directory, which is locked so that no replica can start."""
 
     def __init__(self, directory: Path, held: offline.Held, state: LoadedState) -> None:
         self._directory = directory
@@ -58,7 +58,7 @@ class StoppedReplica:
 
     @property
     def summary(self) -> Summary:
-        """What the directory holds."""
+        """A summary of the state in the directory."""
         return self._state.summary(self._held.identity.cluster_id)
 
     def save(self, path: Path, settle: Settle) -> tuple[Path, Summary]:
@@ -146,7 +146,7 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _hand_over(directory: Path) -> None:
-    """Give files that root has written to the directory's owner, the replica."""
+    """If run as root, give the files to the directory's owner, the replica's user."""
     owner = directory.stat()
     if os.geteuid() == 0 != owner.st_uid:
         for file in directory.iterdir():

@@ -1,7 +1,8 @@
 """Puts commands into the log and returns their outcomes.
 
-This module says how commands are encoded, and their schema. If a caller is cancelled,
-its command is dropped unless it was already proposed; then it may still take effect.
+This module encodes each command, and sets the schema that it needs. If a caller is
+cancelled, its command is dropped unless it was already proposed; then it may still take
+effect.
 """
 
 import asyncio
@@ -44,7 +45,7 @@ class ProposalObserver(Protocol):
 
 
 class Proposals:
-    """Proposes commands for the use cases and the duties of one replica."""
+    """Proposes commands for the requests and background tasks of one replica."""
 
     def __init__(
         self, consensus: Consensus, clock: Clock, observer: ProposalObserver
@@ -52,16 +53,17 @@ class Proposals:
         self._consensus = consensus
         self._clock = clock
         self._observer = observer
-        # Called before each command, so that waiting proofs of life join the same
-        # entry. If it returns True, they need one turn of the loop to get ahead.
+        # Called before each command, so that batched heartbeats join the same log
+        # entry. If it returns True, the command waits one turn of the loop to let them
+        # go first.
         self.before_each: Callable[[], bool] = lambda: False
 
     def has_leader(self) -> bool:
-        """True if this replica hears a leader."""
+        """True if this replica has recently heard from a leader."""
         return not is_leader_silent(self._consensus.view())
 
     def agreed_rules(self) -> SchemaRules:
-        """Return the rules that a new command will meet; the newest if not known."""
+        """Return the schema rules for new commands, or the newest rules if unknown."""
         view = self._consensus.view()
         is_known = view.caught_up and view.written_schema > NONE_YET
         return rules_of(view.written_schema if is_known else SCHEMA)
@@ -69,7 +71,7 @@ class Proposals:
     async def propose(
         self, command: Proposable, *, deadline_s: float, alone: bool = True
     ) -> Applied[Outcome]:
-        """Replicate one command. Raises a leaf of NotReplicated, or OutcomeUnknown.
+        """Replicate one command. Raises a NotReplicated error, or OutcomeUnknown.
 
         ``alone`` is False for the command that ``before_each`` itself proposes.
         """
@@ -101,9 +103,9 @@ class Proposals:
     ) -> Applied[dict[int, Code | None]]:
         """Replicate commands in one entry; see ``Consensus.propose_all``.
 
-        They come from ``encode``, and all of them need this schema. Returns the codes
-        of those that did not take effect, by their places. None stands for one that was
-        withdrawn. ``alone`` is as in ``propose``.
+        The commands must come from ``encode``, and must all need this schema. Returns
+        the codes of the commands that did not take effect, by their position. None
+        stands for a withdrawn command. For ``alone``, see ``propose``.
         """
         if alone and self.before_each():
             await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""What a replica may answer, by its view of the cluster. Pure.
+"""Decides from a replica's view of the cluster which requests it may serve.
 
 Table I10 in docs/internals/architecture.md says what follows from each state:
 
@@ -22,7 +22,7 @@ from registry.errors import (
 from registry.ports import ClusterView
 from registry.wire.cluster import LEADER_SILENT
 
-# If the leader is silent for longer, answers include their age.
+# If the leader is silent for longer than this, responses include their age.
 SILENT_AFTER_S = 1.0
 # A cluster that began empty is new for this long.
 NEW_FOR_S = 1_800.0
@@ -40,7 +40,7 @@ def is_leader_silent(view: ClusterView) -> bool:
 
 
 def is_sure_of_schema(view: ClusterView) -> bool:
-    """False if this replica knows of a part of the log that may raise the schema."""
+    """False if this replica has yet to apply log entries that may raise the schema."""
     if not view.recovered or view.may_schema_rise:
         return False
     return is_leader_silent(view) or (view.caught_up and not view.lag_s)
@@ -52,7 +52,7 @@ def is_new_cluster(view: ClusterView) -> bool:
 
 
 def answer_age_ms(view: ClusterView) -> int | None:
-    """Return how old a local answer may be; None if it is recent."""
+    """Return how outdated a local response may be, or None if it is recent."""
     age_s = view.age_s
     return int(age_s * 1000) if age_s > SILENT_AFTER_S else None
 
@@ -65,9 +65,9 @@ def lag_text(view: ClusterView) -> str:
 def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None:
     """Return why this replica must not get traffic now, or None if it may.
 
-    A silent leader and a full disk are only reasons if ``leader_required``, for callers
-    that want to write. Reads work without a quorum. So is a lag, unless a majority is
-    near the leader and can take this replica's clients.
+    Reads work without a quorum. So a silent leader, a full disk and lag count only if
+    ``leader_required``, which is for callers that want to write. Lag also counts if a
+    majority is near the leader, and can take over this replica's clients.
     """
     if view.stopping:
         return Stopping("this replica is shutting down")
@@ -89,7 +89,7 @@ def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None
 
 
 def not_caught_up(view: ClusterView) -> NotCaughtUp:
-    """Return the error of a replica that may not answer yet."""
+    """Return the error for a replica that may not serve requests yet."""
     waiting_for = view.waiting_for or "the present leader's log"
     return NotCaughtUp(f"waiting for {waiting_for}")
 

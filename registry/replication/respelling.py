@@ -1,8 +1,9 @@
 """After the upgrade to schema 6, the leader merges the spellings of each address.
 
-The catalog compares addresses by value from then on, so nothing new needs this. What
-was registered before in another spelling is moved by the log, some at a time
-(`catalog/instances/merging.py`). The same holds for the state of an older snapshot.
+From that schema on, the catalog compares addresses by value, so new registrations do
+not need this. Instances that were registered earlier under a non-canonical spelling are
+moved by log commands, in batches (`catalog/instances/merging.py`). The same applies to
+the state from an older snapshot.
 """
 
 import asyncio
@@ -17,24 +18,25 @@ from registry.state.catalog.instances.merging import canonical
 
 # The keys in one command, which takes a few milliseconds to apply.
 KEYS_AT_ONCE = 100
-# The pause before the next look whether the upgrade is finalized, or after a failure.
+# The pause between two checks of whether the upgrade is finalized, and after a failure.
 LOOK_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger("registry")
 
 
 class Respelling:
-    """A duty of the leader."""
+    """A leader task that moves instances and drains to their canonical addresses."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._catalog = context.catalog
 
     async def run(self) -> None:
-        """Move what is not canonical once the upgrade is finalized."""
+        """Move all non-canonical addresses once the upgrade is finalized."""
         while not self._catalog.rules.addresses_by_value or not await self._move_all():
             await asyncio.sleep(LOOK_EACH_S)
-        await asyncio.Event().wait()  # A duty lasts as long as the leadership.
+        # A leader task must not return while this replica leads.
+        await asyncio.Event().wait()
 
     async def _move_all(self) -> bool:
         """Return whether nothing is left to move."""
@@ -52,7 +54,7 @@ class Respelling:
         return True
 
     async def _others(self) -> list[Key]:
-        """Return the keys that are not canonical: drains first, as they must hold."""
+        """Return the non-canonical keys. Drains come first, to stay in effect."""
         found: dict[Key, None] = {}
         drained = (key for key, _ in self._catalog.drains.all())
         lane = self._context.pacer.lane("respelling")

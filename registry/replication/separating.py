@@ -1,7 +1,8 @@
 """After the upgrade to schema 9, the leader splits stored registrations by their ids.
 
-Those of Consul's and Eureka's clients shared one instance at each address before. New
-ones are separate from the start, so each leadership needs only one pass.
+Before that schema, the registrations of Consul and Eureka clients shared one instance
+per address. New registrations are separate from the start, so each leader needs only
+one pass.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from registry.state.catalog.commands import Separate, Separation
 
 # The registrations in one command, which takes a few milliseconds to apply.
 ITEMS_AT_ONCE = 100
-# The pause before the next look whether the upgrade is finalized, or after a failure.
+# The pause between two checks of whether the upgrade is finalized, and after a failure.
 LOOK_EACH_S = 0.25
 
 # Returns ``machine`` of a registration that was stored without that field.
@@ -26,7 +27,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 
 class Separating:
-    """A duty of the leader."""
+    """A leader task that gives each Consul or Eureka registration its own instance."""
 
     def __init__(self, context: ReplicaContext, machine_of: MachineOf) -> None:
         self._context = context
@@ -39,7 +40,8 @@ class Separating:
             not self._catalog.rules.separate_instances or not await self._separate_all()
         ):
             await asyncio.sleep(LOOK_EACH_S)
-        await asyncio.Event().wait()  # A duty lasts as long as the leadership.
+        # A leader task must not return while this replica leads.
+        await asyncio.Event().wait()
 
     async def _separate_all(self) -> bool:
         """Return whether nothing is left to split."""
@@ -57,7 +59,7 @@ class Separating:
         return True
 
     async def _items(self) -> list[Separation]:
-        """Return those with annotations, which only these protocols write."""
+        """Return the registrations with annotations, which Consul and Eureka set."""
         catalog, lane = self._catalog, self._context.pacer.lane("separating")
         found: list[Separation] = []
         async for keys in lane.slices(catalog.instances.own_keys()):

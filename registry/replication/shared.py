@@ -1,4 +1,4 @@
-"""The answer to writes that travel together."""
+"""A future that is shared by all callers whose writes are proposed together."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -8,7 +8,7 @@ from typing import Any
 class Shared[T](asyncio.Future[T]):
     """A future that no caller can cancel, since others wait for it.
 
-    A caller that is cancelled ends when this future does.
+    A caller that is cancelled keeps waiting until this future is done.
     """
 
     def cancel(self, msg: object = None) -> bool:
@@ -17,7 +17,7 @@ class Shared[T](asyncio.Future[T]):
     def begin(
         self, work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]
     ) -> None:
-        """Start the work that answers. If that is cancelled, so are the callers."""
+        """Start the task that resolves this future. Cancelling it cancels callers."""
 
         def end(task: asyncio.Task[None]) -> None:
             tasks.discard(task)
@@ -28,6 +28,6 @@ class Shared[T](asyncio.Future[T]):
         task.add_done_callback(end)
 
     def fail(self, error: Exception) -> None:
-        """Answer with an error."""
+        """Resolve this future with an error."""
         self.set_exception(error)
-        self.exception()  # Marks it as read, as its callers may be gone.
+        self.exception()  # Marks the error as retrieved, as all callers may be gone.

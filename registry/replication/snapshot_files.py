@@ -44,7 +44,7 @@ class FileRefused(ArchiveRefused):
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """What a file or a directory holds. None: this version cannot tell."""
+    """What a snapshot file or data directory holds. A None field is unknown."""
 
     cluster_id: str
     index: int
@@ -56,11 +56,11 @@ class Summary:
     registrations: int | None = None
     keys: int | None = None
     sessions: int | None = None
-    # The keys that the cluster had, if the token of the backup could not get them.
+    # How many keys were left out because the backup's token could not read them.
     keys_left_out: int | None = None
-    # The locks that were held, with those of elections.
+    # How many locks were held, including those of elections.
     locks: int | None = None
-    # The names of the cluster's tokens, counted like the keys.
+    # The number of the cluster's tokens, and how many were left out of the backup.
     tokens: int | None = None
     tokens_left_out: int | None = None
     # Why only the checksums were verified; empty if the content was read, too.
@@ -68,13 +68,13 @@ class Summary:
 
     @property
     def left_out(self) -> dict[str, int]:
-        """The missing parts. Tokens come first: a file that has them is complete."""
+        """The missing parts. Tokens come first, as a file with them is complete."""
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
 
     @property
     def lacks(self) -> list[str]:
-        """What this file lacks, so that an older file with it must be kept."""
+        """What this file lacks. An older file that has it must be kept."""
         return [VERIFIED] if self.unverified else list(self.left_out)
 
 
@@ -117,7 +117,7 @@ class LoadedState:
 
 
 def is_directory(place: Path) -> bool:
-    """Raises ArchiveRefused if the path is not accessible."""
+    """True for a directory. Raises ArchiveRefused if the path is not accessible."""
     with refusing(place):
         try:  # From Python 3.14 on, `is_dir` hides every error.
             return stat.S_ISDIR(place.stat().st_mode)
@@ -131,7 +131,7 @@ def inspect(path: Path) -> Summary:
 
 
 def verified(path: Path) -> Summary:
-    """Like ``inspect``, but for a newer version's file right checksums are enough."""
+    """Like ``inspect``, but accept a newer version's file if its checksums match."""
     try:
         return inspect(path)
     except FileNewer as newer:
@@ -168,7 +168,7 @@ def load(path: Path) -> tuple[LoadedState, Summary]:
 
 
 def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
-    """Find out why a file was not loaded. Damage counts before a newer content."""
+    """Find out why a file did not load. Damage is reported before a newer format."""
     try:
         verify(file)
     except SnapshotDamaged as error:
@@ -188,7 +188,7 @@ def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
     elif isinstance(failure, msgspec.ValidationError):
         why = f"it has unknown sections or fields ({failure})"
     else:
-        return  # The content is understood, and is wrong.
+        return  # This version understands the format, so the content is invalid.
     meta = read_saved_meta(file)
     raise FileNewer(
         path,
@@ -214,7 +214,7 @@ def _schema_of(file: ReadFile) -> int | None:
 
 
 class _HeaderReader(ReplicatedCatalog):
-    """Takes nothing from a snapshot but the schema in its header."""
+    """Reads only the schema in a snapshot's header, and ignores the rest."""
 
     # 0 if the header is not understood: a newer schema may have changed it.
     schema = 0

@@ -1,4 +1,4 @@
-"""The cluster's state machine: the catalog, and beside it the locks and the keys.
+"""The cluster's state machine: the catalog, the locks and the keys.
 
 A command goes to one of the three by its type. A snapshot has them in this order.
 """
@@ -24,7 +24,7 @@ from registry.state.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
-    """True for the commands of keys, once no member can be a version without them."""
+    """True for a key command, once every member's version supports keys."""
     return agreed_schema >= SchemaOf.keys and command.startswith(
         TYPE_PREFIX, TYPE_OFFSET
     )
@@ -41,9 +41,10 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks = LocksMachine(self.catalog, lambda: self._state)
         # How many keys the last restored snapshot lacked. Only a backup can lack any.
         self.keys_left_out = 0
-        # It frees memory in steps before a snapshot is restored.
+        # Called before a snapshot is restored, to free memory in steps.
         self.make_room: Callable[[], Iterable[None]] = tuple
-        # Returns True once a snapshot's state can no longer grow beside ours.
+        # Returns True once memory cannot hold the snapshot's state next to the current
+        # state.
         self.lacks_room: Callable[[], bool] = bool
 
     @property
@@ -77,9 +78,10 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks.applied()
 
     def agreed(self, schema: int) -> None:
-        """Delay the locks of a restored cluster, if its schema could not store that.
+        """Delay the locks of a restored cluster, once its schema supports locks.
 
-        The former cluster may have been upgraded after the backup, and granted locks.
+        The backup's schema could not store that delay. But the former cluster may have
+        been upgraded after the backup, and may have granted locks.
         """
         super().agreed(schema)
         index, was_used = self.catalog.index, self.locks.store.was_used
@@ -96,8 +98,9 @@ class ReplicatedCatalog(CatalogMachine):
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
         """Replace all states. They are swapped in together, at the last step.
 
-        If the memory cannot hold both, the old state goes first, and the rest is one
-        long step. That blocks the event loop, so no reader sees the gap.
+        If the memory cannot hold both, the old state is discarded first, and the rest
+        is restored in one long step. That blocks the event loop, so no reader sees the
+        gap.
         """
         yield from self.make_room()
         of_catalog = catalog_snapshot.Reader(self._state.limits)
@@ -133,18 +136,21 @@ class ReplicatedCatalog(CatalogMachine):
         try:
             for _ in chain(self.make_room(), steps):
                 pass
-        except OSError as error:  # The caller must not serve reads and try again.
+        # Not an OSError, or the caller would serve reads from the discarded state and
+        # retry.
+        except OSError as error:
             raise ValueError(f"the snapshot could not be read: {error}") from error
 
     def free_replaced(self) -> Iterator[None]:
-        """Free the states that snapshots have replaced, without waiting for entries."""
+        """Free the states that snapshots replaced, without waiting for log entries."""
         while self.free_some() or self.keys.free_some():
             yield
 
     def begin_cluster_at(self, index: int, saved_ms: int = 0) -> None:
-        """Every key counts as changed, too, so no former position passes a check.
+        """Start a restored cluster at this index. All locks end.
 
-        All locks end.
+        Every key counts as changed, too, so a check-and-set with a position from the
+        former cluster fails.
         """
         super().begin_cluster_at(index, saved_ms)
         if self.catalog.rules.keys:

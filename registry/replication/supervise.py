@@ -17,12 +17,13 @@ async def supervise(
 ) -> None:
     """Run ``duty``, which never returns by itself, until cancelled.
 
-    ``observer`` hears of each failure, since one that repeats stops the duty for good.
+    Each failure is reported to ``observer``, since a failure that keeps recurring means
+    that the task never does its work.
     """
     own = asyncio.current_task()
     while True:
-        # In a task of its own: if a child fails while a task group only waits for its
-        # children, Python 3.11 leaves the group's task marked as cancelled.
+        # Run it in its own task. If a child fails while a task group is only waiting
+        # for its children, Python 3.11 leaves the group's task marked as cancelled.
         running = asyncio.ensure_future(duty())
         try:
             await running

@@ -3,11 +3,11 @@
     put --> waiting: the newest value of each key, the oldest key first
         --after `gather_s`--> batches --> `handle`, at most `in_flight` at once
 
-A key is in one batch at a time: what is put meanwhile waits until that batch is done.
-A failure is the handler's business. It may put the work back, or leave it to the event
-that asks for it next. An exception that it does not handle ends the whole run.
+A key is in at most one batch at a time. A new value for that key waits until the batch
+is done. The handler must deal with failures: it may put the work back, or rely on a
+later event to queue it again. An exception that it does not handle ends the whole run.
 
-A task with a rule of its own calls `wait` and `take` instead of `run`.
+A task that needs its own scheduling calls `wait` and `take` instead of `run`.
 """
 
 import asyncio
@@ -21,23 +21,23 @@ SHORTEST_WAIT_S = 0.001
 
 
 class WorkQueue[K: Hashable, V]:
-    """Without a ``capacity`` it is bounded by the number of keys."""
+    """Keeps the newest value per key. Without ``capacity``, only keys bound it."""
 
     def __init__(self, *, capacity: int | None = None) -> None:
         """Beyond ``capacity``, the work that has waited longest is dropped."""
         self._capacity = capacity
         self._waiting: OrderedDict[K, V] = OrderedDict()
         self._in_flight: set[K] = set()
-        # Put while their keys were in flight.
+        # Values that were put while their keys were in flight.
         self._postponed: dict[K, V] = {}
         self._wake = asyncio.Event()
 
     def __len__(self) -> int:
-        """Return how much is waiting."""
+        """Return the number of waiting keys."""
         return len(self._waiting)
 
     def __contains__(self, key: K) -> bool:
-        """Tell if a key is waiting or in flight."""
+        """True if a key is waiting or in flight."""
         return key in self._waiting or key in self._in_flight
 
     def put(self, key: K, value: V) -> None:
@@ -51,7 +51,7 @@ class WorkQueue[K: Hashable, V]:
         self._wake.set()
 
     def discard(self, key: K) -> None:
-        """Drop the work that is waiting under a key. What is in flight goes on."""
+        """Drop a key's waiting work. Work that is in flight continues."""
         self._waiting.pop(key, None)
         self._postponed.pop(key, None)
 
@@ -108,7 +108,8 @@ class WorkQueue[K: Hashable, V]:
                     while self._waiting:
                         await room.acquire()
                         batch = self.take(size)
-                        if not batch:  # Discarded while this waited for room.
+                        # The work was discarded during the wait for the semaphore.
+                        if not batch:
                             room.release()
                             break
                         self._in_flight.update(batch)

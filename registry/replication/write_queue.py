@@ -1,4 +1,4 @@
-"""Lets a bounded amount of writes into the log at a time, in their order.
+"""A FIFO queue that limits how many writes are in flight to the log.
 
 The log takes commands in order, so a heartbeat behind thousands of registrations, or
 behind large values, would wait for all of them.
@@ -11,16 +11,19 @@ from collections.abc import Callable
 from registry.errors import NoLeader, NotReplicated, Overloaded
 from registry.ports import Clock
 
-# Registrations on their way into the log at a time: those of two entries.
+# The default limit on registrations in flight, which fill two log entries.
 MAX_UNDER_WAY = 256
-# Others wait for their turn, but no more than this.
+# The default limit on registrations that wait in the queue.
 MAX_WAITING = 16_384
 
 
 class WriteQueue:
-    """Each ``enter`` that returns is followed by a ``leave`` with the same count.
+    """A weighted semaphore for writes, with a bounded queue.
 
-    Invariant: while any wait, the first of them needs more places than are free.
+    Each successful ``enter`` must be followed by a ``leave`` with the same count.
+
+    Invariant: while any callers wait, the first of them needs more places than are
+    free.
     """
 
     def __init__(
@@ -38,12 +41,12 @@ class WriteQueue:
         self._has_leader = has_leader
         self._free = max_under_way
         self._max_waiting = max_waiting
-        # With the number of places that each needs.
+        # The waiting callers, each with the number of places that it needs.
         self._turns: OrderedDict[asyncio.Future[None], int] = OrderedDict()
         self._waiting = 0
 
     async def enter(self, deadline_s: float, count: int = 1) -> None:
-        """Wait for a turn for ``count`` places, at most ``max_under_way``.
+        """Wait for ``count`` places. ``count`` must not exceed ``max_under_way``.
 
         Raises Overloaded, or NoLeader if that is the reason.
         """
@@ -60,7 +63,7 @@ class WriteQueue:
                 await turn
         except BaseException as error:
             self._turns.pop(turn, None)
-            # It may have got its places at the same moment.
+            # The caller may have been granted its places at the same moment.
             self.leave(count if turn.done() and not turn.cancelled() else 0)
             if isinstance(error, TimeoutError):
                 why = "others are still on their way into the log"
@@ -76,7 +79,7 @@ class WriteQueue:
         return NoLeader(f"the cluster has no leader now, and {why}")
 
     def leave(self, count: int = 1) -> None:
-        """Give places back, and let the next ones in."""
+        """Give places back, and admit the next waiting callers."""
         self._free += count
         while self._turns:
             turn, needed = next(iter(self._turns.items()))

@@ -1,1 +1,5 @@
-"""Where a call goes and when it is retried, in replicas and in the library. Pure."""
+"""Decides where a call goes and when it is retried.
+
+Both the replicas and the client library use this package. Its modules are pure: they do
+no I/O, and their callers pass in the time and the random numbers.
+"""

@@ -1,8 +1,8 @@
-"""Keeps one routing key from ejecting its instance. Pure.
+"""Keeps a single failing routing key from getting its instance ejected.
 
-All calls with a key may go to the same instance, so its peers cannot show that the key
-fails everywhere. After an ejection, the key would move on and eject the next instance.
-A call without a key has a false one.
+All calls with one key may go to the same instance, so the other instances cannot show
+that the key would fail there, too. After an ejection, the key would move on and get the
+next instance ejected. For a call without a key, callers pass a falsy value.
 """
 
 import math
@@ -17,7 +17,7 @@ class _Successes:
 
     def __init__(self) -> None:
         self._passed: Hashable = None
-        # The last success of ``_passed``, and that of any other key.
+        # The time of the last success of the key ``_passed``, and of any other key.
         self._passed_s = self._other_passed_s = -math.inf
 
     def passed(self, key: Hashable, now_s: float) -> None:
@@ -33,7 +33,7 @@ class _Successes:
 
 
 class ServiceKeys(_Successes):
-    """The latest keys at all instances of a service.
+    """Tracks the latest successes and failures of keys across a whole service.
 
     Among many instances, a busy key may be the only one that calls its instance. Then
     only its failures at a second instance show that the key is at fault.
@@ -43,13 +43,17 @@ class ServiceKeys(_Successes):
 
     def __init__(self) -> None:
         super().__init__()
-        # The last key that has failed twice in a row, and where it first did.
+        # The last key that has failed twice in a row, and the instance where it first
+        # did.
         self._key: Hashable = None
         self._first_at = 0
         self._failed_s, self._has_moved = -math.inf, False
 
     def fails_everywhere(self, key: Hashable, at: int, now_s: float) -> bool:
-        """Note that a key has failed again at the instance with this number."""
+        """Record a key's repeated failure at the instance with the number ``at``.
+
+        Returns True if the key has failed at several instances while other keys work.
+        """
         if key != self._key or now_s - self._failed_s >= WORKS_FOR_S:
             self._key, self._first_at, self._has_moved = key, at, False
         self._failed_s = now_s
@@ -58,7 +62,7 @@ class ServiceKeys(_Successes):
 
 
 class BadKeys(_Successes):
-    """The latest keys at one instance."""
+    """Tracks the latest successes and failures of keys at one instance."""
 
     __slots__ = ("_failed", "_service")
 

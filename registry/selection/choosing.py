@@ -1,8 +1,9 @@
-"""From a group of instances to one instance, and to alternates in case it fails.
+"""Chooses one instance from a group, and alternates in case that one fails.
 
 The policy's choice may be excluded by the caller, or skipped because this replica saw
-it fail before the cluster has decided. Then the policy chooses again. With a key it
-uses one that is derived from it, so that every replica comes to the same next instance.
+it fail before the cluster has ejected it. Then the policy chooses again. With a routing
+key, each further try uses a key derived from the original, so that every replica
+arrives at the same next instance.
 """
 
 from collections.abc import Callable, Iterator
@@ -18,12 +19,12 @@ from registry.state.catalog.commands import Key
 
 # How often a policy chooses again, before the least loaded instance is taken.
 TRIES = 8
-# Policies that choose by a key.
+# The policies that need a routing key.
 NEED_KEYS = frozenset(n for n, make in POLICIES.items() if make(lambda: 0.0).needs_key)
 
 
 class Choice(msgspec.Struct, frozen=True, gc=False):
-    """An instance, and where it came from."""
+    """A chosen instance, with the destination and pool that it was chosen from."""
 
     service: ServicePools
     destination: Destination
@@ -37,7 +38,7 @@ class Choice(msgspec.Struct, frozen=True, gc=False):
 
 
 class Chooser:
-    """``is_skipped``: whether this replica saw an instance fail a moment ago."""
+    """Chooses instances. ``is_skipped`` is True for one that just failed here."""
 
     def __init__(
         self, random: Callable[[], float], is_skipped: Callable[[Key], bool]
@@ -99,7 +100,7 @@ class Chooser:
     ) -> int | None:
         balancer, pool = service.balancer(side, policy)
         if excluded and excluded.issuperset(pool.ids):
-            return None  # Without using up turns.
+            return None  # Return early, so that the balancer uses up no turns.
         load = service.load
         if not take_skipped:
             place = balancer.pick(pool, key=key, load=load)
@@ -114,7 +115,8 @@ class Chooser:
             )
 
         if take_skipped:
-            # Not by the policy: its tries above have used up whole rounds of turns.
+            # Bypass the policy, because the earlier tries have already used up whole
+            # rounds of its turns.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
         for number in range(TRIES):
@@ -128,9 +130,10 @@ class Chooser:
     def alternates(
         self, choice: Choice, key: str, count: int, excluded: frozenset[str]
     ) -> tuple[Instance, ...]:
-        """Return other instances that may take the call, first from the same side.
+        """Return other instances that may take the call, the same zone side first.
 
-        They use up no turns of the policy: their number must not change the next pick.
+        This uses up no turns of the policy, because the number of alternates must not
+        change the next pick.
         """
         taken = {_address_of(choice.instance)}
         found: list[Instance] = []

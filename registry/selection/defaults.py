@@ -1,4 +1,4 @@
-"""What a replica's settings decide for the fields that a policy leaves open. Pure.
+"""The defaults, from a replica's settings, for fields that a policy leaves unset.
 
 Callers get these defaults in a header, as they also apply to services without a policy.
 """
@@ -28,19 +28,19 @@ class Defaults(NamedTuple):
     def parse(cls, header: str) -> Self:
         """Read the header, which replicas before 0.6.0 do not send.
 
-        Those do not send a policy's ``mode`` either. It may forbid ejections, so their
-        callers eject nothing by themselves.
+        Those replicas do not send a policy's ``mode`` either. The mode may forbid
+        ejections, so without the header a caller ejects nothing by itself.
         """
         fields = dict(part.strip().partition("=")[::2] for part in header.split(","))
         strategy = fields.get("strategy", USUAL.strategy)
         return cls.of(strategy, has_breakers=fields.get("mode") == BreakerMode.ENFORCE)
 
     def header(self) -> dict[str, str]:
-        """Return the header with its name."""
+        """Return the header as a dict of its name and value."""
         return {DEFAULTS_HEADER: f"strategy={self.strategy}, mode={self.mode}"}
 
     def fill(self, policy: Policy) -> Policy:
-        """Return the policy with a strategy and a mode."""
+        """Return the policy, with defaults for a missing strategy or mode."""
         balancing, breaker = policy.balancing, policy.breaker
         return replace(
             policy,

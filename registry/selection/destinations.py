@@ -1,26 +1,29 @@
-"""Where a call goes. Picks, the library, xDS, states and commands all ask here. Pure.
+"""Decides where a call goes, for picks, the library, xDS, states and commands.
 
-``destinations`` gives the places for a kind of call. The first that is not empty takes
-all these calls. The others serve a caller that cannot use its instances.
+``destinations`` yields the possible destinations for a kind of call, in this order. The
+first that is not empty takes all such calls. The later ones serve a caller that cannot
+use the first one's instances.
 
     1. READY      the service, and then each service of its policy's failover
     2. HELD_BACK  in the same order: versions that their own datacenter has retired
-    3. CUT_OFF    in the same order: instances that breakers have cut off
+    3. CUT_OFF    in the same order: instances that breakers have ejected
 
-A destination divides its calls by a split. A share goes to its own group of instances,
-or else to the next group of the split. A group prefers the caller's zone.
+A destination divides its calls into shares by a split. A share goes to its own group of
+instances, or to the split's next group if its own is empty. A group prefers the
+caller's zone.
 
 A link's failover needs no destination, as its stand-ins are in the service's view. For
 a policy's failover, these rules hold:
 
-- A service follows its own policy, but its own failover does not count.
-- Our release also divides the calls to the same service in another datacenter.
-- Calls for the leader stay in this datacenter, as each has its own leader.
+- A failover service follows its own policy, but its own failover is ignored.
+- A release of the local service also splits the calls that fail over to the same
+  service in another datacenter.
+- Calls for the leader stay in this datacenter, as each datacenter has its own leader.
 - A remote instance is left out if the service uses its address here, because the call
   would arrive at our instance.
 
-Nothing is computed before it is needed, and a ``Callee`` keeps what has been computed.
-Threads may share one: at worst, two of them compute the same result.
+Nothing is computed before it is needed, and a ``Callee`` caches the results. Threads
+may share a ``Callee``: at worst, two of them compute the same result.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
@@ -51,9 +54,10 @@ from registry.state.catalog.records import ServiceView, is_forced_open
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import plain_name
 
-# The destinations that one service keeps. Beyond this number, it drops them all.
+# How many destinations one service caches. At this number, the cache is cleared.
 MAX_KEPT = 192
-# Why an instance is left out, besides its status and the state of its breaker.
+# The reasons why an instance is left out, other than its status and its breaker's
+# state.
 SUBSET, FILTER, WEIGHT, ZONE = "subset", "filter", "weight", "zone"
 HELD_BACK, REMOTE, SHARED_ADDRESS = "held_back", "remote", "shared_address"
 
@@ -68,7 +72,7 @@ class Filter(Hashable, Protocol):
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The tags that it asks for."""
+        """The tags that the filter requires."""
 
     @property
     def is_empty(self) -> bool:
@@ -92,12 +96,15 @@ class TagFilter(Struct, frozen=True, gc=False):
 
 
 class CallKind(Struct, frozen=True, gc=False):
-    """What a call's destinations depend on. The defaults are an *ordinary* call."""
+    """The properties of a call that decide its destinations.
+
+    The defaults describe an *ordinary* call.
+    """
 
     filters: Filter = TagFilter()
     # The caller's zone.
     zone: str = ""
-    # For the ``match`` of routes.
+    # The values that the ``match`` of a route is compared with.
     attributes: Mapping[str, str] = {}
 
 
@@ -108,7 +115,8 @@ class Rank(IntEnum):
     """The kinds of instances that may get a call, the preferred kind first."""
 
     READY = 0
-    # Instances of weight 0 beside others. Without others, they are READY.
+    # Instances of weight 0, if there are also instances with a weight. Otherwise they
+    # are READY.
     RESERVE = 1
     HELD_BACK = 2
     CUT_OFF = 3
@@ -117,11 +125,12 @@ class Rank(IntEnum):
 class Group(Struct, frozen=True, eq=False, gc=False):
     """Instances among which calls are balanced. It is never empty."""
 
-    # It stays the same when the instances change, so balancers can keep their turns.
+    # Identifies the group even when its instances change, so that balancers can keep
+    # their state.
     key: Hashable
     share: int
     instances: tuple[Instance, ...]
-    # True if instances that are cut off are among them.
+    # True if the group includes ejected instances.
     is_panic: bool
     risk: Risk
     # The instances in the caller's zone and the others; empty unless both have some.
@@ -139,7 +148,8 @@ class _Origin(Struct, frozen=True, gc=False):
     shared: frozenset[tuple[str, int]] = frozenset()
 
 
-# These have no name, so any number of services can share their destinations.
+# These two origins have no service name, so any number of services can share the
+# destinations that are cached for them.
 _DIRECT, _LOCAL = _Origin(), _Origin(stays_local=True)
 
 
@@ -179,14 +189,14 @@ class Destination(Struct, eq=False):
         return self._first_groups[share]
 
     def group(self, share: int, rank: Rank | None = None) -> Group | None:
-        """Return a share's own instances. The first call looks at every instance."""
+        """Return a share's own group. The first call scans all instances."""
         key = (share, rank or self.rank)
         if key not in self._groups:
             self._groups[key] = self._sift(*key)
         return self._groups[key]
 
     def instances_for(self, share: int) -> tuple[Instance, ...]:
-        """Return one instance for each address: one that suits a share, if any does."""
+        """Return one instance per address, preferring one that suits the share."""
         if self.view is None:
             return ()
         return self.view.preferring(lambda i: not self._misfit(i, share)).instances
@@ -201,7 +211,7 @@ class Destination(Struct, eq=False):
         return next((one for one in shares if not self._misfit(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why these shares prefer other instances; empty if one does not."""
+        """Return why none of these shares prefers an instance, or '' if one does."""
         if instance.status is not Status.HEALTHY:
             return instance.status.value
         misfit = SUBSET
@@ -216,7 +226,7 @@ class Destination(Struct, eq=False):
         return misfit
 
     def _misfit(self, instance: Instance, share: int) -> str:
-        """Return why an instance is not for a share, whatever its health."""
+        """Return why an instance does not suit a share, ignoring its health."""
         one, origin = instance.registration, self._origin
         if not self._has(share, one):
             return SUBSET
@@ -245,7 +255,7 @@ class Destination(Struct, eq=False):
     def _members(self, share: int) -> list[Instance]:
         """Return the instances that suit a share, whatever their health."""
         instances = self.instances_for(share)
-        # Both shortcuts only save time.
+        # The two shortcuts below are only optimizations.
         subset = None if share == UNNAMED else self.split.subsets[share]
         if version := subset.version if subset else "":
             instances = tuple(
@@ -263,7 +273,7 @@ class Destination(Struct, eq=False):
     def _sift(self, share: int, rank: Rank) -> Group | None:
         every = self.view.every() if self.view and rank > Rank.RESERVE else None
         if every and not any(i.breaker or i.registration.datacenter for i in every):
-            return None  # This only saves time: none is cut off or held back.
+            return None  # An optimization: no instance is ejected or held back.
         members, balancing = self._members(share), self.policy.balancing
         chosen = _of_rank(members, rank, balancing.panic_pct)
         if not chosen:
@@ -277,8 +287,9 @@ class Destination(Struct, eq=False):
         if len(near) in (0, len(chosen)):
             return Group(*fields)
         far = tuple([i for i in chosen if i.registration.zone != zone])
-        # This is Envoy's overprovisioning: at 1.4, a zone keeps all calls while 72 % of
-        # its instances are left. An unused reserve is not missing.
+        # This is Envoy's overprovisioning factor: at 1.4, a zone keeps all its calls
+        # while 72 % of its instances are left. Unused instances of weight 0 do not
+        # count as missing.
         in_zone = [i.registration for i in members if i.registration.zone == zone]
         is_reserve = not near[0].registration.weight
         expected = sum(is_reserve or one.weight > 0 for one in in_zone)
@@ -287,7 +298,10 @@ class Destination(Struct, eq=False):
 
 
 def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instance]:
-    """No rank has an instance that is unhealthy, or that an operator has cut off."""
+    """Return the instances of one rank.
+
+    No rank includes an instance that is unhealthy, or that an operator has ejected.
+    """
     healthy = [i for i in members if i.status is Status.HEALTHY]
     if rank is Rank.HELD_BACK:
         healthy = [i for i in healthy if i.registration.is_held_back]
@@ -303,7 +317,8 @@ def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instan
     if rank is Rank.CUT_OFF:
         return [] if left else ejected
     is_few = 0 < 100 * len(left) <= (len(left) + len(ejected)) * panic_pct
-    # Stand-ins are there to replace the instances that are cut off.
+    # No panic mode with stand-ins, since they are there to replace the ejected
+    # instances.
     return left + ejected if is_few and not left[0].registration.datacenter else left
 
 
@@ -319,9 +334,10 @@ class Callee:
         uses_reserve: bool = False,
         former: Callee | None = None,
     ) -> None:
-        """``uses_reserve``: weight 0 also gets the calls that exclude all others.
+        """With ``uses_reserve``, weight 0 also gets calls that exclude all others.
 
-        ``former``: the same service before a change, whose routes may still serve.
+        ``former`` is the same service before a change. Its route table is reused if the
+        routes are unchanged.
         """
         self.name, self.view, self.policy = name, view, policy
         self._uses_reserve = uses_reserve
@@ -331,7 +347,8 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
-        # By failover service: the sets that each was computed from, and the result.
+        # A cache for ``origin_for``, by failover service: the two input sets, and the
+        # result.
         self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
@@ -370,8 +387,9 @@ class Callee:
     def split_for(self, call: CallKind) -> Split:
         """Return the split of the route that a call takes.
 
-        An election leaves no choice, so a route could only hide the leader. A service's
-        own tag ``leader`` may mark one instance per route.
+        Calls for an elected leader bypass the routes: there is only one leader, so a
+        route could only hide it. Routes do apply if a service sets the tag ``leader``
+        itself, because it may then have one leader per route.
         """
         tags, attributes = call.filters.tags, call.attributes
         if tags and asks_for_leader(tags) and self._has_elected:
@@ -393,7 +411,8 @@ class Callee:
         key = (split.number, call.filters, zone, rank, origin.name, origin.stays_local)
         found = self.kept.get(key)
         if found and found.split.route is split.route and found._origin == origin:
-            found._origin = origin  # Comparing an object with itself takes no time.
+            # Makes the next comparison an instant identity check.
+            found._origin = origin
             return found
         if len(self.kept) >= MAX_KEPT:
             self.kept.clear()
@@ -418,9 +437,9 @@ def destinations(
 ) -> Iterator[Destination]:
     """Yield the destinations of a kind of call in order, also the empty ones.
 
-    ``find`` returns a service of the policy's failover, if it is known. ``vacated``:
-    the addresses that the service has left by a failure or during a drain.
-    If all are empty, ``reason`` of the first says why.
+    ``find`` returns a service of the policy's failover, if it is known. ``vacated``
+    holds the addresses that the service has left by a failure or during a drain. If all
+    destinations are empty, ``reason`` of the first one says why.
     """
     yield (first := service.destination(call))
     yield from destinations_after(first, service, call, find, vacated)

@@ -1,12 +1,14 @@
-"""Whether a call has waited too long. Pure.
+"""Decides whether a call has waited so long that it counts against its instance.
 
-A call that still waits is *overdue* after ``overdue_after_s``. The other rules are for
-calls that end sooner, and for services whose usual wait is unknown.
+A call that is still waiting is *overdue* after ``overdue_after_s``. The other rules are
+for calls that the caller gives up sooner, and for services whose usual latency is
+unknown.
 
-Callers also give up out of impatience, or because the whole service is overloaded.
-Ejecting instances would make both worse. So a call has *hung* only if it waited far
-longer than the caller's successes take. With a tight timeout no call does, so it has
-also hung if only other instances still succeed, or if none does any more.
+Callers also give up because they are impatient, or because the whole service is
+overloaded. Ejecting instances would make both cases worse. So a call has *hung* only if
+it waited far longer than the caller's successful calls take. With a tight timeout, no
+call ever waits that long. So a call has also hung if only other instances still
+succeed, or if no instance succeeds any more.
 """
 
 import re
@@ -15,17 +17,21 @@ from collections import deque
 from registry.selection.results import GIVEN_UP_MS
 
 SUCCESSES = 16
-# "Far longer" is one of these: times the median of the successes, or their slowest.
+# A wait is "far longer" if it reaches either multiple: of the median success, or of the
+# slowest success.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# This suffices if only other instances succeed. In an overload, successes come closer.
+# This multiple of the slowest success suffices if only other instances succeed. In an
+# overload, successes would come closer than that to the timeout.
 TIMES_TIGHT = 1.25
-# The shortest wait that counts without successes at other instances.
+# The shortest wait that can count as hung if no other instance has succeeded.
 ALONE_S = 1.0
-# No call succeeds any more after so many were given up in a row, over this time.
+# The service counts as having stopped once this many calls in a row were given up, over
+# at least this time.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
 # A wait of about this time may be a long poll, which some callers always give up.
 LONG_POLL_S = 20.0
-# No call is overdue sooner. Callers report so often that overdue calls still wait.
+# No call is overdue sooner than MIN_OVERDUE_S. Callers report waiting calls every
+# WAITING_EACH_S, which is often enough to catch an overdue call while it still waits.
 MIN_OVERDUE_S, WAITING_EACH_S = 10.0, 5.0
 
 _IDS = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*")
@@ -47,9 +53,9 @@ class HungCalls:
     __slots__ = ("_given_up", "_given_up_s", "_polls", "_successes")
 
     def __init__(self) -> None:
-        # Their latencies, instances and paths.
+        # The latency, instance and path of each recent success.
         self._successes: deque[tuple[float, str, str]] = deque(maxlen=SUCCESSES)
-        # The paths of the latest calls that were taken for long polls.
+        # The paths of the latest calls that were judged to be long polls.
         self._polls: deque[str] = deque(maxlen=SUCCESSES)
         # The calls that were given up since the last success, and the first one's time.
         self._given_up, self._given_up_s = 0, 0.0
@@ -60,16 +66,17 @@ class HungCalls:
         self._given_up = 0
 
     def is_overdue(self, waited_s: float, limit_s: float, path: str = "") -> bool:
-        """Judge a call that still waits. ``limit_s`` comes from the registry.
+        """True if a waiting call is overdue. ``limit_s`` comes from the registry.
 
-        This caller sees sooner than the registry that successes have become slow.
+        The caller's own successes can raise that limit, because it notices sooner than
+        the registry that they have become slow.
         """
         slowest_s = max(self._successes, default=(0.0,))[0]
         is_long = waited_s >= max(limit_s, overdue_after_s(slowest_s))
         return is_long and not self.is_poll(path)
 
     def is_poll(self, path: str) -> bool:
-        """True if this caller gives up long polls on a path, while others work."""
+        """True if calls to this path were given up as long polls, and none passed."""
         return without_ids(path) in self._polls and not self._has_worked(path)
 
     def _has_worked(self, path: str) -> bool:
@@ -84,9 +91,10 @@ class HungCalls:
         *,
         others_respond: bool = False,
     ) -> bool:
-        """Note a call that was given up, and judge it.
+        """Record a call that the caller gave up. Return True if it has hung.
 
-        ``others_respond``: during its wait, only other instances had successes.
+        ``others_respond`` means that only other instances had successes during its
+        wait.
         """
         if not self._given_up:
             self._given_up_s = now_s
@@ -97,7 +105,8 @@ class HungCalls:
             return False
         usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
-            # An early hang-up or a long poll is likely, unless its path is known.
+            # This is probably an early hang-up or a long poll, unless calls to its path
+            # have succeeded before.
             if not self._has_worked(path):
                 if successes and waited_s >= ALONE_S and not self.is_poll(path):
                     self._polls.append(without_ids(path))

@@ -1,4 +1,4 @@
-"""Gives ``destinations`` its inputs from the catalog of a replica. Pure."""
+"""Gives ``destinations`` its inputs from the catalog of a replica."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -21,6 +21,6 @@ def callee_in(catalog: Catalog, name: str) -> Callee:
 def destinations_in(
     catalog: Catalog, service: Callee, call: CallKind = ORDINARY
 ) -> Iterator[Destination]:
-    """Return ``destinations``, with the present failover services."""
+    """Return ``destinations``, with failover services looked up in the catalog."""
     find = partial(callee_in, catalog)
     return destinations(service, call, find, catalog.vacated(service.name))

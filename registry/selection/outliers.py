@@ -1,19 +1,22 @@
-"""Whether an instance is sick, compared with its peers. Pure.
+"""Outlier detection: decides whether an instance fails more than its peers.
 
-The leader uses this rule for shared breakers, and each caller for its own calls. The
-policy's thresholds make an instance a *suspect*. Two tests can clear it:
+The leader uses this rule for shared breakers, and each caller uses it for its own
+calls. The policy's thresholds make an instance a *suspect*. A suspect is *sick*, and
+gets ejected, unless one of two tests clears it:
 
-1. **Sources.** One reporter's failures in a row do not count while most successes come
-   from other reporters. If the instance is sick, they will soon fail, too.
-2. **Peers.** If their share of bad calls is 10 % or more, that of the suspect must be
-   twice as high, and unlikely by chance. So a broken caller, path or dependency ejects
-   no instance. But if one peer works while most fail, the fault is not common to all.
+1. **Sources.** One reporter's consecutive failures do not count while most successes
+   come from other reporters. If the instance is sick, those will soon fail, too.
+2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect's share must
+   be twice as high, and unlikely to be chance. So a broken caller, path or dependency
+   ejects no instance. But if one peer works while most fail, the fault is not common to
+   all, and does not clear the suspect.
 
 An elected leader has no peers. It is sick only if most of its calls fail. If the next
-leader's calls fail, too, that one stays while any succeeds.
+leader's calls fail, too, that leader is not ejected as long as any call succeeds.
 
-Rejected: comparing only windows. Old successes hide a failure that has just begun at
-all instances, so each peer also has a share of its latest calls.
+We rejected comparing only the sliding windows, because old successes would hide a
+failure that has just begun at all instances. So each peer also has a failure share
+among its latest calls.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -25,53 +28,55 @@ from registry.selection.sliding_window import SlidingWindow
 from registry.state.catalog.causes.cause_texts import BreakerCause
 from registry.state.catalog.policies.policy import BreakerSettings
 
-# Callers of this rule pass a sample of at most so many peers.
+# Callers of this rule pass a sample of at most this many peers.
 MAX_PEERS = 32
-# Peers with a smaller share of bad calls are sound.
+# A peer is *sound* if its share of bad calls is below this.
 SOUND_SHARE = 0.1
-# With this share at the peers, a sound instance would rarely pass its trial calls.
+# If the peers fail this share of calls, even a sound instance would rarely pass its
+# trial calls.
 FAILING_SHARE = 0.35
-# What is less likely than 1 in 10,000 is not taken for chance.
+# An outcome that is less likely than 1 in 10,000 is not attributed to chance.
 SURPRISE = log(10_000)
-# A peer may lack failures only because it has had no calls. That is ruled out when the
-# chance is below 1 in 100.
+# A peer may have no failures only because it has had no calls. That explanation is
+# ruled out if its probability is below 1 in 100.
 IDLE_SURPRISE = log(100)
-# Failures are reported sooner than successes, which makes false rows. So a shorter row
-# counts only if the suspect's window, too, is twice as bad as those of its peers.
+# Failures are reported sooner than successes, so they can look consecutive when they
+# were not. A run of failures shorter than this therefore counts only if the suspect's
+# whole window is also twice as bad as its peers' windows.
 LONG_ROW = 20
 # All successes have been reported after this time. The library collects them for 5 s.
 REPORTED_S = 8.0
-# The latest calls of a peer count for this time, even if its window is shorter.
+# A peer's latest calls count for this long, even if its window is shorter.
 REMEMBERED_S = 300.0
 # Scaled counts may be off by a rounding error.
 _ROUNDING = 1e-9
 
 
 class Peer(NamedTuple):
-    """Another instance that takes calls. By default, none of them was bad."""
+    """The call statistics of another instance. The defaults mean no bad calls."""
 
-    # The shares of failed calls: in the window, and among the latest ones.
+    # The share of failed calls in the window, and among the latest calls.
     failed: tuple[float, float] = (0.0, 0.0)
-    # The same for calls that failed or were slow.
+    # The same two shares, for calls that failed or were slow.
     bad: tuple[float, float] = (0.0, 0.0)
     in_a_row: int = 0
     bad_calls: float = 0.0
     is_unreachable: bool = False
     # The time of its last call.
     last_s: float = inf
-    # The calls that it gets for each call to the suspect; at most 1.
+    # How many calls it gets for each call to the suspect, capped at 1.
     load: float = 1.0
 
 
-# They are looked up only for a suspect.
+# Returns the peers. It is a function so that they are looked up only for a suspect.
 Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whose trouble an elected leader has."""
+    """Whether an elected leader's failures are its own, or began before it led."""
 
     OWN = "own"
-    # The leader before it was ejected just before, and that has not helped.
+    # The previous leader was ejected just before, and that did not help.
     INHERITED = "inherited"
 
 
@@ -90,7 +95,7 @@ class _Suspicion(NamedTuple):
 
 
 def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
-    """Sum up a peer's calls. ``overdue``: running calls that count as failed."""
+    """Summarize a peer's calls. Its ``overdue`` running calls count as failed."""
     if now_s - window.last_s > REMEMBERED_S and not overdue:
         return Peer()
     total, in_a_row = window.total(now_s), window.consecutive + overdue
@@ -106,7 +111,10 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
 
 
 def compares(settings: BreakerSettings) -> bool:
-    """False if thresholds alone decide. A failover may need all instances ejected."""
+    """True if suspects are compared with their peers, not only with thresholds.
+
+    They are not if the policy allows ejecting all instances, which a failover may need.
+    """
     may_eject_all = settings.max_ejection_pct == 100 and not settings.min_healthy
     return settings.compare and not may_eject_all
 
@@ -147,7 +155,7 @@ def excuses_trial(
     is_slow: bool,
     is_unreachable: bool = False,
 ) -> bool:
-    """True if a failed or slow trial call shows nothing, as the peers do no better."""
+    """True if a failed or slow trial call proves nothing, as peers do no better."""
     if not compares(settings):
         return False
     if is_unreachable:
@@ -162,7 +170,7 @@ _ROWS = (_Threshold.CONNECT_ERRORS, _Threshold.ERRORS)
 def _suspicions(
     settings: BreakerSettings, window: SlidingWindow, now_s: float, overdue: int
 ) -> Iterator[_Suspicion]:
-    """Yield each threshold that is reached. One of 0 is turned off."""
+    """Yield each threshold that is reached. A threshold of 0 is disabled."""
     every = window.total(now_s)
     if not (every.failures or every.slow or overdue):
         return
@@ -174,8 +182,9 @@ def _suspicions(
         yield _Suspicion(_Threshold.ERRORS, 1.0, count, limit)
     if every.calls + _ROUNDING < max(1, settings.min_calls):
         return
-    # Both rates must reach the limit. A single broken client can raise the rate of all
-    # calls, and the fair rate leaves out most calls of a large client that all pass.
+    # Both rates must reach the limit. A single broken client can raise the rate over
+    # all calls. The fair rate limits each client's share, so it discounts a large
+    # client whose calls all pass.
     fair = window.fair_total(now_s)
     failed = min(every.failures / every.calls, fair.failures / fair.calls)
     slow = min(every.slow / every.calls, fair.slow / fair.calls)
@@ -188,20 +197,23 @@ def _suspicions(
 
 
 def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer]:
-    """Forget the failures of the peers that have had no call during a long row."""
+    """Ignore the failures of peers that had no call during a long run of failures."""
     is_long = window.consecutive >= LONG_ROW
     since_s = min(window.row_began_s, window.last_s - REPORTED_S) if is_long else -inf
     return [one if one.last_s >= since_s else Peer(load=one.load) for one in peers]
 
 
 def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
-    """``failed``: the share of failures in the suspect's whole window."""
+    """True if the suspect does clearly worse than its peers.
+
+    ``failed`` is the share of failures in the suspect's whole window.
+    """
     if one.kind is _Threshold.CONNECT_ERRORS:
         return not _are_unreachable(peers)
     is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
     shares = [peer.bad if is_slow else peer.failed for peer in peers]
     if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
-        # If a peer gets m bad calls on average, it gets none with the chance e ** -m.
+        # If a peer gets m bad calls on average, it gets none with probability e ** -m.
         expected = _working_load(peers, shares) * sum(counts) / len(counts)
         if expected >= IDLE_SURPRISE + log(len(peers)):
             return True
@@ -227,7 +239,7 @@ def _working_load(
 def _mostly_fails(
     one: _Suspicion, window: SlidingWindow, now_s: float, lead: Lead
 ) -> bool:
-    """Judge an elected leader. Its successes arrive later than its failures."""
+    """True if an elected leader is sick. Successes are reported later than failures."""
     every = window.total(now_s)
     if one.kind is _Threshold.CONNECT_ERRORS and every.calls > every.failures:
         return True

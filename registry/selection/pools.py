@@ -1,17 +1,18 @@
-"""The instances that a pick may fall on, kept ready for the next pick. Bounded.
+"""A bounded cache of the instances that picks choose from.
 
     ServicePools -> PickPool, one for each group of a destination
                         |-- near: the caller's zone, far: the other zones
 
-A pool is valid while the index of its service stays the same: a status, a breaker or
-the policy changes it, a renewal does not. The balancers that pick from the pools live
-longer. They remember instances by address, so what they know survives a changed pool.
+A pool is valid while the index of its service stays the same. A change of a status, a
+breaker or the policy changes that index, but a renewal does not. The balancers that
+pick from the pools live longer. They track instances by address, so their state
+survives a change of pool.
 
-After each change, every instance has to be looked at again. During a roll-out of a
-large service that would take too much time, so a replica uses its pools a moment longer
-(``is_stale``, half a second for 10,000 instances). Each instance that they pick is
-compared with its present state, so no pick is wrong; only a new instance gets its first
-call a moment later.
+After each change, the pools must be rebuilt from all instances. During a rollout of a
+large service that would take too much time, so a replica keeps using its old pools
+briefly (``is_stale``, half a second for 10,000 instances). Each instance that is picked
+from a stale pool is compared with its current state, so no pick is wrong. The only cost
+is that a new instance gets its first call a moment later.
 """
 
 import math
@@ -28,21 +29,23 @@ from registry.state.catalog.commands import InstanceKey, Key
 from registry.state.catalog.policies.policy import DEFAULT
 from registry.state.catalog.records import instance_key, key_of
 
-# Pools of one service. Beyond it, the one that was used longest ago is dropped.
+# The maximum number of pools per service. Beyond it, the least recently used pool is
+# dropped.
 MAX_OF_SERVICE = 64
-# Balancers of one service: fewer if the service is large, ...
+# The bounds on the number of balancers per service. A large service gets fewer.
 MAX_BALANCERS, LEAST_BALANCERS = 256, 8
-# ... as each of them remembers each instance.
+# Limits balancers times instances, since each balancer tracks every instance.
 MAX_REMEMBERED = 64_000
-# Up to this size, a service is looked at again after each change.
+# Up to this many instances, a service's pools are rebuilt after each change.
 SMALL = 200
-# The pools of a larger service stay in use this long for each of its instances. A look
-# costs 2 to 15 us, and a roll-out of 10,000 instances must leave time for other work.
+# A larger service's stale pools stay in use for this time per instance. Rebuilding
+# costs 2 to 15 us per instance, and a rollout of 10,000 instances must leave time for
+# other work.
 REST_S = 50e-6
-# How often the weights of starting instances grow.
+# How often the weights of instances in slow start are raised.
 WEIGHED_EACH_S = 1.0
 ROUND_ROBIN, WEIGHTED, ADAPTIVE = "round_robin", "weighted", "adaptive"
-# A weight is never 0.
+# The minimum slow-start factor, so that a weight is never 0.
 _LEAST_WARMTH = 0.001
 
 
@@ -79,16 +82,18 @@ class PickPool:
         self.keys: tuple[Key, ...] = tuple(
             [key_of(instance.registration) for instance in self.instances]
         )
-        # The caller's zone and the others; None unless both have instances.
+        # Sub-pools for the caller's zone and for the other zones. None unless both have
+        # instances.
         self.near: PickPool | None = None
         self.far: PickPool | None = None
         self.balancers: dict[str, tuple[BalancingPolicy, Pool]] = {}
         # The candidates with their registered weights.
         self.nominal = self._pool([1.0] * len(self.instances))
-        # The same reduced by slow start, and slow start alone. They are ``nominal``
-        # while no instance is starting.
+        # The candidates with their weights reduced by slow start, and with only the
+        # slow-start factor as their weight. Both are ``nominal`` while no instance is
+        # in slow start.
         self.effective = self.effective_unweighted = self.nominal
-        # When the starting instances became available, by place.
+        # When each instance in slow start became available, by its index in the pool.
         self.since_s: dict[int, float] = {}
         self.window_s = self.weighed_at_s = 0.0
 
@@ -108,7 +113,7 @@ class PickPool:
         )
 
     def weigh(self, now_s: float, least: float) -> None:
-        """Raise the weights of the starting instances; ``least``: their first share."""
+        """Raise the weights of instances in slow start, which begin at ``least``."""
         shares = [1.0] * len(self.instances)
         for place, since_s in self.since_s.items():
             shares[place] = warmth(since_s, now_s, self.window_s, least)
@@ -149,11 +154,12 @@ class ServicePools:
         shown: Callable[[InstanceKey], Instance | None] = lambda _: None,
         resized: Callable[[int, int], None] = lambda *_: None,
     ) -> None:
-        """``since_s(key)``: when an instance became available, for its slow start.
+        """Set up the pools of one service.
 
-        ``shown(key)``: the present state of an instance, for stale pools.
-
-        ``resized(pools, candidates)``: called with how many there are more, or fewer.
+        - ``since_s(key)`` returns when an instance became available, for its slow
+          start.
+        - ``shown(key)`` returns the current state of an instance, for stale pools.
+        - ``resized(pools, candidates)`` is called with the change in both numbers.
         """
         self.name = name
         self.index = -1
@@ -161,10 +167,12 @@ class ServicePools:
         self.callee = Callee(name, None, DEFAULT)
         self._zone_point_of = points_of(name, b"zone")
         self.load = load
-        # The service has changed since, so each pick needs ``is_current``.
+        # True if the service has changed since the pools were built. Each pick must
+        # then be checked with ``is_current``.
         self.is_stale = False
         self.rest_until_s = 0.0
-        # Whether this replica skipped an instance when it last looked.
+        # Whether this replica was skipping an instance at the last check, and the time
+        # of that check.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
         # Whether any balancer has ever needed the results of calls.
         self.is_adaptive = False
@@ -176,7 +184,7 @@ class ServicePools:
         self._balancers: dict[tuple[Hashable, bool, str], BalancingPolicy] = {}
 
     def update(self, callee: Callee, now_s: float) -> None:
-        """Drop all pools, and take over the present state of the service."""
+        """Drop all pools, and adopt the current state of the service."""
         self.clear()
         self.callee, self.policy, view = callee, callee.policy, callee.view
         self.index = view.index if view else -1
@@ -196,13 +204,16 @@ class ServicePools:
         self._resized = lambda *_: None
 
     def count(self, more_candidates: int = 0) -> None:
-        """Report the present size. A destination without a pool counts as a pool."""
+        """Report the current size. A destination without a pool counts as a pool."""
         before, self._count = self._count, max(len(self._pools), len(self.callee.kept))
         if more_candidates or self._count != before:
             self._resized(self._count - before, more_candidates)
 
     def can_restart(self) -> bool:
-        """True if new balancers would be as fair: round robin begins at random."""
+        """True if the balancers can be recreated without making picks less fair.
+
+        That holds only for round robin, which starts at a random instance.
+        """
         return all(policy == ROUND_ROBIN for _, _, policy in self._balancers)
 
     def is_current(self, side: PickPool, place: int) -> bool:
@@ -219,7 +230,7 @@ class ServicePools:
         )
 
     def stays_near(self, key: str, fraction: float) -> bool:
-        """Decide whether a call is among those that the caller's zone keeps."""
+        """Decide whether a call stays in the caller's zone."""
         point = self._zone_point_of(key) if key else 100 * self._random()
         return point < 100 * fraction
 
@@ -267,7 +278,8 @@ class ServicePools:
             # Round robin ignores weights, so slow start needs the weighted policy.
             name, candidates = WEIGHTED, side.effective_unweighted
         if name == ADAPTIVE:
-            # It would hide the errors and the latency that a release is judged by.
+            # During a release, adaptive balancing would hide the errors and latency
+            # that the release is judged by.
             name = WEIGHTED if is_releasing(self.policy.routes) else name
             self.is_adaptive = True
         place = (

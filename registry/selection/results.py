@@ -1,4 +1,4 @@
-"""What the result of a call means, for replicas and for the library. Pure.
+"""What the result of a call means, for replicas and for the library.
 
 | meaning | for breakers | when versions are compared |
 | --- | --- | --- |
@@ -22,11 +22,11 @@ from registry.state.catalog.policies.policy import BreakerSettings
 PASSED = ("ok", "client_error")
 
 FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
-# A call that is cancelled sooner says nothing about its instance.
+# A call that is cancelled sooner than this says nothing about its instance.
 GIVEN_UP_MS = 50.0
-# To compare versions, keys and instances are hashed into so many groups.
+# To compare versions, keys and instances are hashed into this many groups.
 GROUPS = 32
-# What one call counts as for a breaker.
+# The counts that one call adds to a breaker's window.
 OK, SLOW, ERROR = Counts(ok=1), Counts(ok=1, slow=1), Counts(errors=1, trailing=1)
 
 _point_of = points_of("", b"key group")
@@ -35,7 +35,7 @@ _point_of = points_of("", b"key group")
 def meaning_of(
     outcome: str, status: int, waited_ms: float, settings: BreakerSettings
 ) -> Meaning:
-    """Return what a call means by its service's policy. ``status`` 0: it has none."""
+    """Classify a call by its service's policy. ``status`` is 0 if there was none."""
     if outcome == "rejected":
         is_ignored = _is_listed(status or TOO_MANY_REQUESTS, settings.ignore_statuses)
         return "ignored" if is_ignored else "rejected"
@@ -58,13 +58,16 @@ def meaning_of(
 
 
 def for_balancers(meaning: Meaning, status: int) -> Meaning:
-    """An error status that the policy ignores is no failure, but still a refusal."""
+    """Return the meaning for balancers, which count ignored errors as refusals."""
     is_refusal = meaning == "ignored" and status >= FIRST_ERROR_STATUS
     return "client_error" if is_refusal else meaning
 
 
 def key_hash_of(key: object) -> int:
-    """Return a key's group, from 1; 0 without a key. It is independent of splits."""
+    """Return a key's group, counted from 1, or 0 without a key.
+
+    The group is independent of the key's side in any split.
+    """
     return 1 + int(_point_of(str(key)) * GROUPS / 100) if key else 0
 
 

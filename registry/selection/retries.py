@@ -1,8 +1,8 @@
-"""Which calls are retried, and in which order a try takes its destinations. Pure.
+"""Decides which calls are retried, and in which order destinations are tried.
 
 A retry goes to an instance that has not been tried. But it does not move on to a canary
-or a retired version while an instance of a lower ``Risk`` takes connections. Otherwise
-trouble in the old version would send all calls to the canary.
+or a retired version while an instance of a lower ``Risk`` accepts connections.
+Otherwise trouble in the old version would send all calls to the canary.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterable, Iterator
 from registry.selection.destinations import Destination, Group, Rank
 from registry.state.catalog.policies.policy import OptIn, Policy, Retry, asks_for
 
-# The most addresses with expected retries, and the most retries for each address.
+# How many addresses ``ExpectedRetries`` tracks, and how many retries per address.
 MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100
 # The tries of a request, unless the policy or the caller sets their number.
 MAX_ATTEMPTS = 3
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 IDEMPOTENT_METHODS = (*SAFE_METHODS, "PUT", "DELETE", "TRACE")
-# After these the instance has not begun with the request, so any may be repeated.
+# After these outcomes the instance has not begun to process the request, so any method
+# may be retried.
 NOT_BEGUN = ("connect_error", "rejected")
 NO_ANSWER = ("connect_error", "reset")
 
@@ -44,7 +45,10 @@ def groups_to_try(
     *,
     is_retry: bool,
 ) -> Iterator[tuple[Destination, Group, bool]]:
-    """Yield the groups. With True, an instance that was reached may be tried again."""
+    """Yield each destination and group to try, in order, with a flag.
+
+    The flag is True if an instance that an earlier try has reached may be tried again.
+    """
     passed: list[tuple[Destination, Group]] = []
     for at in found:
         share = at.split.draw(key, random)
@@ -63,7 +67,7 @@ def groups_to_try(
 
 
 class ExpectedRetries:
-    """Tells a retry from the first try of a caller that always excludes an address.
+    """Distinguishes retries from first tries that always exclude some address.
 
     After each bad call to an address, one pick that excludes it counts as a retry.
     Threads need no lock: at worst, a race counts one try as the wrong kind.

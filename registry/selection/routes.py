@@ -1,4 +1,4 @@
-"""Finds the route of a call, and the share of its split. Pure.
+"""Finds the route of a call, and the share of its split.
 
 With a key, random choices depend on the key alone, so every replica and every client
 makes the same ones.
@@ -21,7 +21,7 @@ from registry.support.names.leader_tag import LEADER
 _POINTS = 100_000
 _unpack = Struct(">Q").unpack
 
-# The share of the remote instances whose versions a release does not name.
+# The pseudo-share for remote instances whose versions a release does not name.
 UNNAMED = -1
 
 
@@ -51,13 +51,15 @@ class Split:
         self._borders = list(accumulate(self.pcts[: self.in_use[-1]]))
         self._point_of = points_of(service, b"split")
         *named, last = self.subsets
-        # A release writes: old versions, canary, retired versions, any version at 0 %.
+        # A release writes its split in this order: old versions, canary, retired
+        # versions, and a final share for any version at 0 %.
         self.is_release = not self.pcts[-1] and all(
             one.version and replace(one, version="") == last for one in named
         )
         self.is_for_leader = all(LEADER in self.subsets[s].tags for s in self.in_use)
-        # The shares that get the calls of an empty share, in order. A release follows
-        # only our own versions, so other datacenters may run some that it lacks.
+        # The shares that get the calls of an empty share, in order. A release names
+        # only the versions in this datacenter, so other datacenters may run versions
+        # that it does not name.
         unnamed = [UNNAMED] if self.is_release else []
         self.substitutes = (0, *unnamed, *range(1, len(self.subsets)))
 
@@ -71,14 +73,19 @@ class Split:
     def retires(self, version: str) -> bool:
         """True if a version is meant to get no calls, as after a rollback.
 
-        A version that has arrived after a release began is about to get a share.
+        A version that appeared after a release began is not retired, since it is about
+        to get a share.
         """
         if any(self.subsets[share].version in ("", version) for share in self.in_use):
             return False
         return not self.is_release or any(s.version == version for s in self.subsets)
 
     def risk(self, share: int) -> Risk:
-        """A split names no canary, so an old version beside another may seem one."""
+        """Estimate a share's risk from its size or position in the split.
+
+        A split does not say which share is the canary, so an old version next to
+        another version may be mistaken for one.
+        """
         if share == UNNAMED:
             return Risk.PROVEN
         version = self.subsets[share].version
@@ -117,7 +124,7 @@ class RouteTable:
 
 
 def ordinary_split(routes: Sequence[Route]) -> Split:
-    """Return the split of the calls that match no condition. It is not for drawing."""
+    """Return the split for calls that match no condition. Do not ``draw`` from it."""
     found = (Split("", n, route) for n, route in enumerate(routes) if not route.match)
     return next(found, UNROUTED)
 

@@ -1,4 +1,4 @@
-"""The share of a destination's calls that each version really gets. Pure.
+"""The share of a destination's calls that each version really gets.
 
 Instances in slow start count in full, and the caller's zone is not preferred.
 """
@@ -8,14 +8,15 @@ from collections import defaultdict
 from registry.model import Registration
 from registry.selection.destinations import Destination
 
-# Least connections uses weights only while every instance has a call in flight.
+# The strategies that ignore weights. Least connections uses weights only while every
+# instance has a call in flight.
 _IN_TURN = ("round_robin", "least_connections")
 
 
 def shares_of(destination: Destination | None, strategy: str) -> dict[str, float]:
-    """Return percentages by version. They make 100, or are empty without an instance.
+    """Return percentages by version, which sum to 100. Empty without instances.
 
-    ``strategy`` is the balancing for a policy that names none.
+    ``strategy`` is the balancing strategy for a policy that names none.
     """
     if destination is None:
         return {}
@@ -41,7 +42,7 @@ def fractions_of(
 
 
 def weight_of(registration: Registration, strategy: str) -> float:
-    """Return what an instance weighs among others; 0: it is in reserve."""
+    """Return an instance's effective weight. 0 means that it is in reserve."""
     weight = registration.weight
     if strategy in _IN_TURN:
         return 1 if weight else 0

@@ -1,10 +1,10 @@
-"""A sliding window over the reported calls of one instance. Pure.
+"""A sliding window over the reported calls of one instance.
 
 A time window covers the last ``size`` milliseconds, a count window the last ``size``
 calls. Both keep a few buckets of whole numbers, which are added to the sums and later
 subtracted, so the sums stay exact and the cost does not depend on the number of calls.
-When a time window moves on, its oldest bucket leaves as a whole, so the window can be
-shorter than ``size`` by up to one bucket. A count window drops a share of its oldest
+When a time window advances, its oldest bucket is dropped as a whole, so the window can
+be shorter than ``size`` by up to one bucket. A count window drops a share of its oldest
 bucket, as the order of the calls in a bucket is not known.
 
 ``fair_total`` keeps one broken client from opening a breaker alone: a reporter of more
@@ -18,17 +18,20 @@ from registry.selection.results import OK
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.policies.policy import Window, WindowType
 
-# Twice as many have a name if their calls fail. Among OTHERS, a broken caller would
-# escape the limit on its weight.
+# How many reporters are tracked by name. The limit is doubled for reporters with
+# failures, because a broken caller that is counted under OTHERS would escape the cap on
+# its weight.
 MAX_REPORTERS = 16
-# All further reporters together have this name.
+# The name under which all further reporters are counted together.
 OTHERS = "others"
 # The largest reporter counts for at most this share of all others' calls. With 1.0, a
 # reporter whose calls all fail would reach a failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
-# In the shares of the latest calls, each new call leaves so much of the old value.
+# The decay factor of the moving averages: each new call keeps this share of the old
+# value.
 _KEPT = 0.75
-# Successes from before a row of failures arrive within this time of its beginning.
+# Successes that happened before a run of failures are reported within this time of its
+# start.
 LATE_S = 8.0
 # The end of a bucket may be rounded down to just before it.
 _ROUNDING_S = 0.001
@@ -36,14 +39,14 @@ _ROUNDING_S = 0.001
 
 @dataclass(slots=True)
 class Totals:
-    """Calls in a window. Only scaled ones are fractions."""
+    """Counts of calls in a window. They are whole numbers unless they were scaled."""
 
     calls: float = 0
     failures: float = 0
     slow: float = 0
 
     def add(self, other: Totals, factor: float) -> None:
-        """Add a multiple of other calls."""
+        """Add the counts of ``other``, multiplied by ``factor``."""
         self.calls += factor * other.calls
         self.failures += factor * other.failures
         self.slow += factor * other.slow
@@ -63,7 +66,8 @@ class _Bucket:
 class SlidingWindow:
     """The calls of one instance; ``now_s`` is from any monotonic clock.
 
-    Invariant: ``_sums`` equals the sum of the buckets, without reporters of no calls.
+    Invariant: ``_sums`` equals the sum of the buckets, and omits reporters that have no
+    calls.
     """
 
     __slots__ = (
@@ -82,23 +86,25 @@ class SlidingWindow:
 
     def __init__(self, window: Window) -> None:
         self._window = window
-        # Oldest first; hardly more than ``window.buckets``.
+        # Oldest first. There are rarely more than ``window.buckets``.
         self._buckets: list[_Bucket] = []
         self._sums: dict[str, Totals] = {}
         # Failures since the last success, over all reporters.
         self.consecutive = 0
-        # Failures to connect since the last call that did.
+        # Connection failures since the last call that connected.
         self.consecutive_connect = 0
-        # When the row began, and its reporter; None if it has several.
+        # When the current run of consecutive failures began, and its reporter. The
+        # reporter is None if there are several.
         self.row_began_s = 0.0
         self.row_source: str | None = None
-        # Moving averages: the share of failures, and that of failed or slow calls.
+        # Moving averages of the share of failed calls, and of failed or slow calls.
         self.failed_lately = self.bad_lately = 0.0
-        # The first report since the window was empty, and the last report.
+        # The time of the first report since the window was empty, and of the last
+        # report.
         self.first_s = self.last_s = -math.inf
 
     def add_success(self, reporter: str, now_s: float) -> None:
-        """Like ``add``, but faster. A caller does this for nearly every call."""
+        """Like ``add``, but faster, since nearly every call is a success."""
         last = self._buckets[-1] if self._buckets else None
         part = last.by_reporter.get(reporter) if last else None
         if not (last and part) or self.consecutive or self._is_over(last, now_s):
@@ -113,7 +119,9 @@ class SlidingWindow:
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> None:
         """Count one reporter's calls."""
-        # Replicas send their successes only when they hear of a row's first failure.
+        # Replicas send their buffered successes only when they learn of a first
+        # failure. Those successes are older than the run of failures, so they must not
+        # end it.
         if counts.are_old and now_s < self.row_began_s + LATE_S:
             self.consecutive += counts.trailing
             self.consecutive_connect += counts.trailing_connect
@@ -161,7 +169,7 @@ class SlidingWindow:
         return total
 
     def is_row_contradicted(self, now_s: float) -> bool:
-        """True if the row is from one reporter, and most successes are from others."""
+        """True if one reporter has the run of failures, and others most successes."""
         if self.row_source is None:
             return False
         self._expire(now_s)
@@ -197,8 +205,8 @@ class SlidingWindow:
 
     def _count_in_a_row(self, counts: Counts) -> None:
         failures = counts.errors + counts.connect_errors
-        # If fewer failed in a row than failed in all, another client's call has passed
-        # in between.
+        # If fewer calls failed consecutively than failed in total, another client's
+        # call has passed in between.
         if counts.ok or counts.trailing < failures:
             self.consecutive = counts.trailing
         else:

@@ -1,4 +1,4 @@
-"""Whether an instance has the wanted tags. Pure."""
+"""Whether an instance has the wanted tags."""
 
 from collections.abc import Collection, Iterable
 
@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable
 def has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
     """Return True if all wanted tags are there.
 
-    ``a,b`` is a tag of that name, or both a and b: people write lists like that.
+    ``a,b`` matches a tag of that name, or both a and b, because people write lists that
+    way.
     """
     return not wanted or all(
         tag in tags or ("," in tag and all(p.strip() in tags for p in tag.split(",")))

@@ -1,6 +1,7 @@
-"""Exponential backoff with jitter, for retry loops. Pure.
+"""Exponential backoff with jitter, for retry loops.
 
-The package ``cluster`` imports nothing from here, so its dialer has a class of its own.
+The package ``cluster`` may not import from here, so its dialer has its own backoff
+class.
 """
 
 from collections.abc import Callable
@@ -21,7 +22,7 @@ class Backoff:
         self._next_s = self._first_s
 
     def next_s(self) -> float:
-        """Return the next pause. Jitter takes up to half, so that clients spread."""
+        """Return the next pause. Random jitter shortens it by up to half."""
         pause_s, self._next_s = self._next_s, min(self._longest_s, 2 * self._next_s)
         return pause_s * (1 + self._random()) / 2
 

@@ -1,7 +1,7 @@
 """A map of limited size, for tables that a client could otherwise grow without end.
 
-The replicated state and hot paths evict by themselves. ``budgets.cache`` is for large
-values, which count in the memory budget.
+The replicated state and hot paths do their own eviction. For large values, which count
+against the memory budget, use ``budgets.cache``.
 """
 
 from collections import OrderedDict

@@ -1,1 +1,1 @@
-"""The use cases of keys and sessions: write, read what is current, and watch."""
+"""Writes, consistent reads and watches of keys and sessions."""

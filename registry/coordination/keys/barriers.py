@@ -1,8 +1,9 @@
-"""Lets the readers of one turn of the event loop wait for one barrier together.
+"""Lets consistent reads that arrive together share one read barrier.
 
-A barrier costs a round trip to a majority, however many wait for it. Busy clients would
-form small groups, each with its own barrier. So when many readers wait, the next
-barrier waits a moment for the clients that were just answered, as the batcher does.
+A barrier costs one round trip to a majority, regardless of how many readers wait for
+it. Busy clients would form many small groups, each with its own barrier. So when many
+readers are waiting, the next barrier is delayed briefly, until the clients that just
+got a response have sent their next read. The write batcher does the same.
 """
 
 import asyncio
@@ -11,11 +12,11 @@ from contextlib import suppress
 from registry.ports import Consensus
 from registry.replication.shared import Shared
 
-# With fewer readers at once, no barrier waits for more of them.
+# A barrier is delayed to gather readers only if at least this many were waiting.
 CROWD = 8
-# The wait ends when this share of the crowd has joined.
+# The delay ends when this share of the expected readers has joined.
 ENOUGH_SHARE = 0.9
-# Otherwise it lasts as long as the last barrier took, within these bounds.
+# Otherwise the delay lasts as long as the last barrier took, within these bounds.
 MIN_GATHER_S, MAX_GATHER_S = 0.001, 0.01
 
 
@@ -26,16 +27,18 @@ class SharedBarriers:
         self._consensus = consensus
         self._next: Shared[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        # The readers of the next barrier, and of all barriers.
+        # The number of readers that wait for the next barrier, and for any barrier.
         self._joined = self._waiting = 0
-        # How many waited when the last barrier ended, and how long that took.
+        # How many readers were waiting when the last barrier ended, and how long that
+        # barrier took.
         self._crowd, self._took_s = 0, 0.0
-        # If several barriers end in a row, only the first one sees the whole crowd.
+        # If several barriers end in a row, only the first updates ``_crowd``, because
+        # the later ones see only the remaining readers.
         self._has_ended = False
         self._has_gathered = asyncio.Event()
 
     def barrier(self, deadline_s: float) -> asyncio.Future[None]:
-        """Wait until every write that was acknowledged before is applied here.
+        """Wait until this replica has applied every write acknowledged so far.
 
         The future fails like ``Consensus.barrier``, at the first reader's deadline.
         """

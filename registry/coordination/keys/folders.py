@@ -1,8 +1,8 @@
-"""Shows the keys as folders, for people. Nothing here reveals a value.
+"""Presents the keys as folders, for browsing. It never reveals a value.
 
-A listing jumps over each folder, and over all that its reader may not see. So its cost
-depends on the size of the page, not on that of the store. Only the sizes of folders
-need a look at each key.
+A listing skips the contents of each folder, and all keys that the reader may not see.
+So its cost depends on the size of the page, not on the size of the store. Only
+computing a folder's size has to visit each key.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,9 +15,10 @@ from registry.state.keys.machine import KeysMachine
 from registry.state.keys.records import Pair
 from registry.support.names.prefix_patterns import prefix_of
 
-# Appended to a text, these give the next text, and one behind its whole tree.
+# Suffixes for seeking in the sorted keys: ``key + _NEXT`` sorts directly after the key,
+# and ``prefix + _BEHIND_TREE`` sorts after every key with that prefix.
 _NEXT, _BEHIND_TREE = "\0", "\U0010ffff" * MAX_KEY_BYTES
-# The keys whose sizes are added up in one step.
+# How many key sizes are added up before yielding to the event loop.
 _STEP = 1_000
 
 
@@ -38,7 +39,7 @@ class Folders:
         """``patterns`` are keys, and prefixes that end in a star."""
         self._keys = keys
         self._lane = lane
-        # In order, and none lies within another.
+        # Sorted. No scope contains another scope.
         self._scopes: list[_Scope] = []
         for scope in sorted(
             _Scope(p.removesuffix("*"), prefix_of(p) is None) for p in patterns
@@ -71,7 +72,7 @@ class Folders:
         )
 
     async def size_bytes(self, folder: str) -> int:
-        """Return the size of those keys with their values."""
+        """Return the total size of the visible keys and values below a folder."""
         total = 0
         for scope in self._within(folder):
             start = ""
@@ -82,7 +83,7 @@ class Folders:
         return total
 
     def _within(self, prefix: str) -> list[_Scope]:
-        """Return the parts of a tree that the reader may see."""
+        """Return the scopes below a prefix that the reader may see."""
         if any(not one.is_single and one.covers(prefix) for one in self._scopes):
             return [_Scope(prefix, is_single=False)]
         return [one for one in self._scopes if one.stem.startswith(prefix)]
@@ -93,5 +94,5 @@ class Folders:
 
 
 def _folder(key: str, prefix: str) -> str:
-    """Return a key up to the first slash behind the prefix; empty: there is none."""
+    """Return the key up to its first slash after the prefix, or '' if none."""
     return key[: key.find("/", len(prefix)) + 1]

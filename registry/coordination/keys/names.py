@@ -1,4 +1,4 @@
-"""Which names a key may have, for the replicas and for the command line."""
+"""Validates key names. Both the replicas and the command line use these rules."""
 
 import posixpath
 

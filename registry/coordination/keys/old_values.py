@@ -1,9 +1,10 @@
-"""Bounds the memory of replaced values that long answers still need.
+"""Limits the memory that slow responses hold in values that were since replaced.
 
-A long answer shows the keys of one moment, and keeps their values until its client has
-read them. A value counts once it is replaced or deleted, if an answer in progress could
-hold it. An answer is cut off when too much was counted since it began. So the oldest
-answers go first, and all together keep no more than the bound.
+A large response shows the keys as of one moment, and keeps their values in memory until
+its client has read them. When a value is replaced or deleted, its size is counted if a
+response in progress could hold it. A response is aborted once more than ``MAX_BYTES``
+have been counted since it began. So the oldest responses are aborted first, and all
+responses together stay within the limit.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Pair
 
 MAX_BYTES = 64 * MIB
-# What a pair costs in addition to its key and value, about.
+# The approximate memory overhead of a pair, in addition to its key and value.
 PAIR_BYTES = 200
 
 
@@ -29,16 +30,16 @@ class _Holder:
 class OldValues(KeysListener):
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys
-        # Oldest first.
+        # The responses in progress, oldest first.
         self._holders: dict[_Holder, None] = {}
-        # No answer in progress holds a pair that was written after this position.
+        # No response in progress holds a pair that was written after this position.
         self._newest_at = 0
         self._counted_bytes = 0
         keys.listen(self)
 
     @contextmanager
     def holding(self, prefix: str, cut_off: Callable[[], None]) -> Iterator[None]:
-        """Watch an answer with keys of this prefix. ``cut_off`` must end it soon."""
+        """Track a response with keys of this prefix. ``cut_off`` must abort it."""
         holder = _Holder(prefix, self._counted_bytes, cut_off)
         self._holders[holder] = None
         self._newest_at = self._keys.store.keys_changed_at
@@ -48,7 +49,7 @@ class OldValues(KeysListener):
             self._holders.pop(holder, None)
 
     def keys_restored(self) -> None:
-        """All pairs were replaced. The new store is about as large as the old one."""
+        """Count all pairs as replaced, using the new store's size as an estimate."""
         store = self._keys.store
         self._count(store.size_bytes + PAIR_BYTES * len(store.pairs))
 

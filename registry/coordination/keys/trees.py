@@ -1,8 +1,9 @@
-"""Copies of trees, which all readers of a prefix share until one of its keys changes.
+"""Copies of key trees, shared by all readers of a prefix until a key in it changes.
 
-A tree may have 500,000 keys. Only the copy of its list is made in one step, which takes
-some milliseconds. All other work goes over that copy in slices. It needs no task: each
-reader that waits for a result takes the next step towards it.
+A tree may have 500,000 keys. Only copying its list of pairs is done without yielding to
+the event loop, and takes a few milliseconds. All other work runs on that copy in small
+steps. There is no background task: each reader that waits for a result runs the next
+step itself.
 """
 
 import asyncio
@@ -21,7 +22,8 @@ from registry.state.keys.machine import KeysMachine
 from registry.state.keys.records import Pair
 from registry.state.keys.store import Store
 
-# All copies with their renderings. Those that are in use count even if outdated.
+# The memory limit for all copies and their renderings. An outdated copy still counts
+# while it is in use.
 MAX_BYTES = 64 * MIB
 # New readers get a new copy when the renderings of a tree have grown to this size.
 MAX_TREE_BYTES = MAX_BYTES // 4
@@ -43,11 +45,12 @@ class Tree:
         self.size_bytes = KEY_BYTES * len(self.pairs)
         # Done once the copy is outdated.
         self.change = change
-        # The highest position of its keys and stamps, once it ``is_scanned``.
+        # The highest position among the tree's keys and deletion stamps. Valid once
+        # ``is_scanned`` is true.
         self.newest_at = 0
         self.is_scanned = False
         self._highest = chain(_highest(self.pairs), store.stamps_within(prefix))
-        # The answers that a protocol has rendered from this copy.
+        # The responses that protocols have rendered from this copy.
         self.renderings: dict[Hashable, Any] = {}
 
     def scan(self) -> Iterator[None]:
@@ -64,7 +67,7 @@ def _highest(pairs: list[Pair]) -> Iterator[int]:
 
 
 class Trees:
-    """Invariant: the cache has each tree of ``_shared``, and each that is in use."""
+    """Invariant: the cache holds every tree that is in ``_shared`` or in use."""
 
     def __init__(self, keys: KeysMachine, lane: Lane) -> None:
         self._keys = keys
@@ -110,7 +113,7 @@ class Trees:
 
     @contextmanager
     def using(self, tree: Tree) -> Iterator[None]:
-        """Count a tree towards the bound while the block lasts."""
+        """Count a tree towards the memory limit for the duration of the block."""
         if self._cache.get(tree) is None:
             self._cache.put(tree, tree, tree.size_bytes)
         try:
@@ -121,12 +124,12 @@ class Trees:
                 self._retire(tree)
 
     def grow(self, tree: Tree, size_bytes: int) -> None:
-        """Count what was added to a tree that is in use. Raises Overloaded."""
+        """Account for bytes added to a tree that is in use. Raises Overloaded."""
         tree.size_bytes += size_bytes
         self._cache.resize(tree, tree.size_bytes)
         if tree.size_bytes > MAX_TREE_BYTES:
             self._retire(tree)
-        # The cache spares one tree that is not in use.
+        # The cache may exceed its limit by one unused tree, which it does not evict.
         is_full = self._cache.size > MAX_BYTES + MAX_TREE_BYTES
         if tree.size_bytes > SMALL_BYTES and (
             is_full or not self._cache.has_room_for(tree.size_bytes)
@@ -141,7 +144,7 @@ class Trees:
         return tree
 
     def _retire(self, tree: Tree) -> None:
-        """Give a tree to no further reader, and free it unless it is in use."""
+        """Stop handing a tree to new readers, and free it unless it is in use."""
         tree.change.cancel()
         if self._shared.get(tree.prefix) is tree:
             del self._shared[tree.prefix]

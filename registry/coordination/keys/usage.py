@@ -1,4 +1,4 @@
-"""How full the store of keys is: for metrics, `GET /cluster` and the doctor."""
+"""Measures how full the key store is, for metrics, `GET /cluster` and the doctor."""
 
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session
@@ -6,11 +6,11 @@ from registry.wire.cluster import KeyUsage
 
 
 class KeyMeter(KeysListener):
-    """Follows the sessions that can never end, so that no reader walks all sessions."""
+    """Tracks the sessions that can never end, so that readers need not scan all."""
 
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys
-        # Their ids, oldest first.
+        # The ids of the sessions that can never end, oldest first.
         self._endless: dict[str, None] = {}
         self.keys_restored()
         keys.listen(self)
@@ -32,7 +32,7 @@ class KeyMeter(KeysListener):
         return list(map(self._keys.store.sessions.__getitem__, self._endless))
 
     def usage(self) -> KeyUsage:
-        """Return the present totals."""
+        """Return the current totals."""
         store = self._keys.store
         max_keys, max_size_bytes = store.limits.in_room(self._keys.room_pct)
         return KeyUsage(

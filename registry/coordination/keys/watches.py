@@ -10,12 +10,12 @@ from sortedcontainers import SortedSet
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.store import common_prefix
 
-# How often to look whether the leader is still heard, while current reads wait.
+# How often to check for contact with the leader while non-stale reads are waiting.
 CHECK_LEADER_EACH_S = 0.2
 
 
 class Kind(Enum):
-    """What a read is about."""
+    """The kind of thing that a blocking read watches."""
 
     KEY = auto()
     TREE = auto()
@@ -23,7 +23,7 @@ class Kind(Enum):
     ALL_SESSIONS = auto()
 
 
-# With the key, the prefix, or the id of the session.
+# What a read watches: the kind, and the key, the prefix or the session id.
 Subject = tuple[Kind, str]
 ALL_SESSIONS: Subject = (Kind.ALL_SESSIONS, "")
 
@@ -32,7 +32,7 @@ class KeyWatches(KeysListener):
     """Invariant: ``_prefixes`` has the prefix of each tree in ``_changes``."""
 
     def __init__(self, keys: KeysMachine, is_fresh: Callable[[], bool]) -> None:
-        """``is_fresh`` is true if this replica hears its leader and does not lag."""
+        """``is_fresh`` is True if this replica has a leader and does not lag."""
         self._is_fresh = is_fresh
         self._changes: dict[Subject, asyncio.Future[None]] = {}
         self._prefixes: SortedSet[str] = SortedSet()
@@ -42,7 +42,7 @@ class KeyWatches(KeysListener):
     def change(self, subject: Subject) -> asyncio.Future[None]:
         """Return a future that is done when a subject may have changed.
 
-        Its only user cancels it when no read waits any more.
+        The future must have a single owner, which cancels it when no read is waiting.
         """
         change = self._changes[subject] = asyncio.get_running_loop().create_future()
         change.add_done_callback(partial(self._forget, subject))
@@ -53,7 +53,8 @@ class KeyWatches(KeysListener):
     def wake_when_cut_off(self) -> None:
         """Wake all waiting reads once, if this replica loses touch with its leader.
 
-        Only the error that follows tells the holder of a lock that it is cut off.
+        The reads then fail. That error is the only way for a lock holder to learn that
+        its replica is partitioned.
         """
         if self._leader_check is None:
             loop = asyncio.get_running_loop()
@@ -76,7 +77,7 @@ class KeyWatches(KeysListener):
             self._wake((Kind.SESSION, session_id))
 
     def _prefixes_of(self, key: str) -> Iterator[str]:
-        """Yield the watched prefixes of a key. Each step looks at a shorter text."""
+        """Yield the watched prefixes of a key, longest first."""
         rest = key
         while True:
             nearest = next(self._prefixes.irange(maximum=rest, reverse=True), None)

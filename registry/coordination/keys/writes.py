@@ -1,8 +1,8 @@
-"""Puts the writes of keys and sessions into the log, and explains their refusals.
+"""Proposes writes of keys and sessions to the log, and turns refusals into errors.
 
-Writes of keys wait in queues that count bytes, so that heartbeats and renewals never
-stand behind more than one large value of each replica. Small writes have a queue of
-their own, so the same holds for them, and large ones cannot take their room.
+Key writes wait in queues that are limited by bytes, so a heartbeat or renewal never
+waits behind more than one large value per replica. Small writes have their own queue.
+That gives them the same guarantee, and large writes cannot crowd them out.
 """
 
 import secrets
@@ -47,15 +47,17 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session, Terms
 from registry.state.keys.transactions import Report
 
-# The writes of keys that one replica has on their way into the log, and that wait.
+# Per replica, the byte limits for key writes in flight to the log, and for queued ones.
 SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
 LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
-# A write is small if its values and the keys that it touches count no more than this.
+# A write is small if its data plus the charge for its touched keys is at most this.
 SMALL_WRITE_BYTES = 16 * KIB
-# The queue adds these bytes for each command, and for each key of a tree or a session
-# that it touches. That bounds the time which an entry takes to apply.
+# The queue charges these extra bytes for each command, and for each key that the
+# command touches through a tree or a session. That limits how long an entry takes to
+# apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
-# A tree that others fill as fast as it is deleted is given up after so many commands.
+# Give up deleting a tree after this many rounds: other clients may refill it as fast as
+# it is deleted.
 MAX_DELETE_ROUNDS = 100
 _DELETING_ONE = (Verb.DELETE, Verb.DELETE_IF)
 
@@ -64,7 +66,8 @@ _LIMITS = {
     Code.TOO_MANY_KEY_BYTES: Limit.KEY_BYTES,
     Code.TOO_MANY_SESSIONS: Limit.SESSIONS,
 }
-# Removals of trees and sessions wait as one user. No token or address has this name.
+# The user name under which deletions of trees and sessions are queued. No token or
+# address can have this name.
 _REMOVALS = " removals"
 _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
@@ -72,7 +75,7 @@ _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 class KeyWrites(KeysListener):
     """Each method raises like ``Proposals.propose``, and ``CatalogFull`` at a limit.
 
-    ``client`` is as in ``Session.may_be_used_by``.
+    For the meaning of ``client``, see ``Session.may_be_used_by``.
     """
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -81,14 +84,14 @@ class KeyWrites(KeysListener):
         self._small = _Queue(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
         self._large = _Queue(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
         self._urgent = CommandGroups(context.proposals)
-        # By ticket, while the transaction is on its way.
+        # The reports of the transactions in flight, by ticket; None until applied.
         self._reports: dict[bytes, Report | None] = {}
-        # The sessions that clients have ended through this replica.
+        # How many sessions clients have destroyed through this replica.
         self.destroyed = 0
         context.keys.listen(self)
 
     def keys_restored(self) -> None:
-        """A transaction that came within a snapshot has no report."""
+        """Do nothing: a transaction that arrived inside a snapshot has no report."""
 
     def transacted(self, ticket: bytes, report: Report) -> None:
         if ticket in self._reports:
@@ -97,7 +100,7 @@ class KeyWrites(KeysListener):
     async def write(
         self, operation: Operation, client: str, deadline_s: float, user: str = ""
     ) -> Code:
-        """Carry out one operation. Return OK, or the condition that it has missed."""
+        """Carry out one operation. Return OK, or the code of its failed condition."""
         command = Transact(
             operations=(operation,), client=client, room_pct=self._keys.room_pct
         )
@@ -146,7 +149,8 @@ class KeyWrites(KeysListener):
                     return
                 self.within_limits(await self._transact(some, deadline_s(), _REMOVALS))
                 has_begun = True
-        except NotReplicated as error:  # It would promise that nothing has changed.
+        # This error tells the client that nothing has changed.
+        except NotReplicated as error:
             if not has_begun:
                 raise
             why = error.detail or error.title
@@ -206,7 +210,7 @@ class KeyWrites(KeysListener):
         self.destroyed += existed
 
     def within_limits(self, code: Code) -> Code:
-        """Return a code, unless it stands for an error."""
+        """Return the code, or raise the error that it stands for."""
         if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
         return code
@@ -217,7 +221,7 @@ class KeyWrites(KeysListener):
             raise type(error)(error.detail + advice)
 
     async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
-        """Carry out a client's operations, if the shared limits leave it the room."""
+        """Carry out a client's operations, if the client's quota allows them."""
         quotas, more_bytes, deleted = self._context.quotas, 0, []
         is_large = any(len(one.value) > SMALL_WRITE_BYTES for one in command.operations)
         if is_large or quotas.is_tight():
@@ -232,7 +236,8 @@ class KeyWrites(KeysListener):
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
-                # Any user can fill the reserve for locks, so this one lies beyond.
+                # Any user can fill the reserve for locks, so the quota reserve is added
+                # on top of it.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
@@ -242,7 +247,7 @@ class KeyWrites(KeysListener):
         return code
 
     def _growth(self, command: Transact) -> tuple[Thing, int]:
-        """Return the key that grows the most, and about how many bytes all add."""
+        """Return the key that grows the most, and the approximate total growth."""
         more: dict[str, int] = {}
         for operation in command.operations:
             if operation.verb in STORING:
@@ -276,14 +281,15 @@ class KeyWrites(KeysListener):
 
 
 class _Queue:
-    """The waiting writes of one size. When it is full, it refuses the heaviest user."""
+    """A queue for small or for large writes. If full, it refuses the heaviest user."""
 
     def __init__(
         self, context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
     ) -> None:
         self._limit = under_way_bytes + waiting_bytes
         self._held: Holdings[object] = Holdings()
-        # Its own bound is for the writes of clients that have gone.
+        # This queue's own limit is only reached through writes whose clients have
+        # disconnected.
         self._queue = WriteQueue(
             context.clock,
             context.proposals.has_leader,

@@ -1,10 +1,11 @@
 """Takes, renews, releases and breaks locks for clients, and describes them.
 
 After a release, many waiters may ask for the lock. A replica proposes only one of these
-requests at a time, and refuses the others from its own state. So a hand-over costs one
-entry for the release, and at most one for each replica.
+requests at a time, and refuses the others from its own state. So a handover costs one
+log entry for the release, and at most one more per replica.
 
-Requests for locks wait in a queue. Renewals and releases do not, so they pass a crowd.
+Requests to take a lock wait in a queue. Renewals and releases bypass that queue, so
+many waiters cannot delay them.
 """
 
 import asyncio
@@ -45,10 +46,12 @@ from registry.state.locks.limits import MAX_TTL_S, elected_service
 from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
-# An instance that a rollback has unlisted leaves a free lead to the others for so long.
+# An instance that a rollback has unlisted waits this long before it takes a vacant
+# leadership, so that other candidates can take it first.
 HEAD_START_S = 0.5
 
-# What has happened to the last holder, behind "the lock" or "the lead".
+# Why the last holder lost a lock. In messages, each text follows "the lock" or "the
+# lead".
 ENDS = {
     LockEnd.RELEASED: "was released",
     LockEnd.NOT_RENEWED: "was not renewed in time",
@@ -63,9 +66,9 @@ class Contender:
     """A client that wants or holds a lock, under an id of its own choice."""
 
     lock: str
-    # It has no slash.
+    # Never contains a slash.
     id: str
-    # The name of its token; empty without tokens.
+    # The name of the client's token. Empty if the cluster uses no tokens.
     client: str = ""
 
     @property
@@ -89,11 +92,12 @@ class Locks:
         has_leader = context.proposals.has_leader
         queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
         self._queued = CommandGroups(context.proposals, queue)
-        # The locks that this replica is taking now. Other requests wait for the event.
+        # The locks that this replica is proposing to take. Other requests for the same
+        # lock wait for its event.
         self._taking: dict[str, asyncio.Event] = {}
 
     def describe(self, name: str) -> Lock:
-        """Return a lock as this replica has it now."""
+        """Return a lock's current state on this replica."""
         if (held := self._locks.store.sessions.get(name)) is not None:
             return self._of(held, "held")
         if (delay := self._locks.delay_of(name)) is None:
@@ -116,17 +120,19 @@ class Locks:
         permit: Callable[[], object] = _never,
         user: str = "",
     ) -> Lock:
-        """Take a lock, or renew it if the contender has it. It waits for no holder.
+        """Take a lock, or renew it if the contender holds it. Fail if another does.
 
-        An election needs a ``service_id``, and takes ``rights`` like a registration.
-        Its ``holder`` may be empty, and is then the address of the instance. With an
-        ``address``, the id must be registered there, as two processes may share an id.
-        ``permit`` raises if the contender has lost its right during a wait.
+        An election needs a ``service_id``, and takes the token's permissions in
+        ``rights``, as a registration does. Its ``holder`` may be empty, and then
+        defaults to the instance's address. If ``address`` is given, the id must be
+        registered at that address, because two processes may share an id. ``permit``
+        raises if the contender has lost its permission during a wait.
         """
         name, clock, quotas = contender.lock, self._context.clock, self._context.quotas
         service = elected_service(name)
         ties = (Tie(ServiceId(service_id), listed_in=service),) if service else ()
-        # True once this replica has all that was acknowledged before this request.
+        # True once this replica has applied every write acknowledged before this
+        # request.
         is_current = False
         has_waited, thing = False, Thing("locks", name)
         while (left_s := deadline_s - clock.now_s()) > 0:
@@ -155,7 +161,8 @@ class Locks:
                     await asyncio.sleep(HEAD_START_S)
                     has_waited = True
                     continue
-                # Elections and repeated requests go on, however full the memory is.
+                # Elections and repeated requests are allowed even if the memory is
+                # full.
                 adds = not service and self._held_by(contender) is None
                 with quotas.growing(user, thing, len(name)) if adds else nullcontext():
                     is_done = await self._propose_alone(
@@ -169,7 +176,7 @@ class Locks:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
-            else:  # This replica may not know of a release yet.
+            else:  # This replica may not have applied a release yet.
                 await self._barriers.barrier(deadline_s)
             is_current = True
         if not self._context.proposals.has_leader():
@@ -185,7 +192,7 @@ class Locks:
         return held
 
     async def release(self, contender: Contender, deadline_s: float) -> None:
-        """Let a lock pass on at once. Raises LockNotHeld."""
+        """Release a lock, so that it can be taken at once. Raises LockNotHeld."""
         at_ms = self._context.clock.wall_ms()
         command = ReleaseLock(name=contender.lock, owner=contender.owner, at_ms=at_ms)
         if not await self._propose(command, deadline_s):
@@ -211,7 +218,8 @@ class Locks:
         try:
             _, failed = await answer
         except OutcomeUnknown as unknown:
-            unknown.retry_safe = True  # Each command names its contender or its fence.
+            # Safe because each command names its contender or its fence.
+            unknown.retry_safe = True
             raise
         if (code := failed.get(place, Code.OK)) is None:
             raise ClientGone("its client left while the request waited for a leader")
@@ -229,7 +237,11 @@ class Locks:
             self._taking.pop(command.session_id).set()
 
     def _obstacle(self, command: TakeLock, holder: str) -> Code | None:
-        """Another holder under the same id is another process, and no repetition."""
+        """Return why the lock cannot be taken now, or None if it can.
+
+        A request with the same id but a different holder comes from another process, so
+        it does not count as a retry.
+        """
         held = self._locks.store.sessions.get(command.session_id)
         is_own = held is not None and held.terms.owner == command.terms.owner
         if held and is_own and holder not in ("", held.terms.name):
@@ -241,7 +253,7 @@ class Locks:
         return "" if found is None else host_port(found.host, found.port)
 
     def _elsewhere(self, service_id: str, address: str) -> str:
-        """Return the refusal of a candidate whose id is at another address, if so."""
+        """Return an error message if the id is registered at another address, or ''."""
         if not address or (listed := self._address(service_id)) == address:
             return ""
         return (

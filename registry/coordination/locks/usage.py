@@ -1,7 +1,8 @@
-"""What operators learn of locks: their number, and a log line for each grant and end.
+"""Lock metrics, and a log line each time a lock is granted or ends.
 
-The replica that leads when it applies a change counts and logs it, so the counters of
-all replicas add up. If the leader changes at that moment, both may do so, or neither.
+Only the replica that is the leader when it applies a change counts and logs it, so the
+counters of all replicas can be summed. If the leader changes at that moment, the change
+may be counted twice or not at all.
 """
 
 import structlog
@@ -18,18 +19,18 @@ log = structlog.get_logger()
 
 
 class LockMeter:
-    """One for each replica."""
+    """Counts and logs the lock changes of one replica."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._started_ms = context.clock.wall_ms()
         self._granted = 0
-        # A restore ends locks while no replica runs.
+        # RESTORED has no counter, because a restore happens while no replica runs.
         self._ended = {end.value: 0 for end in LockEnd if end is not LockEnd.RESTORED}
         context.locks.observe = self._note
 
     def usage(self) -> LockUsage:
-        """Return the present totals."""
+        """Return the current totals."""
         locks = self._context.locks
         all_delayed = EVERY_LOCK in locks.store.delays
         delayed = len(locks.store.delays) - all_delayed
@@ -53,7 +54,8 @@ class LockMeter:
 
     def _note(self, held: Session, end: LockEnd | None, when: When) -> None:
         view = self._context.view()
-        # After its start, a single replica leads while it applies its log again.
+        # Skip old entries: a single replica is already the leader while it replays its
+        # log at startup.
         if view.leader != view.node_id or when.at_ms < self._started_ms:
             return
         fields: dict[str, object] = {

@@ -1,7 +1,8 @@
-"""Wakes the clients that wait for locks, and knows when each lock has last changed.
+"""Wakes the clients that wait for locks, and tracks when each lock last changed.
 
-The store has no position for a lock that is free or delayed. With the position of the
-whole store, a read of such a lock would return at once whenever other locks are busy.
+The store keeps no position for a lock that is free or delayed. If a blocking read of
+such a lock used the position of the whole store, it would return whenever any other
+lock changes.
 """
 
 from collections import OrderedDict
@@ -19,12 +20,12 @@ class LockWatches(KeyWatches):
     def __init__(self, locks: LocksMachine, is_fresh: Callable[[], bool]) -> None:
         super().__init__(locks, is_fresh)
         self._locks = locks
-        # Positions by lock, oldest first.
+        # The position of each lock's last change, oldest first.
         self._changed_at: OrderedDict[str, int] = OrderedDict()
         self._known_at = locks.store.sessions_changed_at
 
     def changed_at(self, name: str) -> int:
-        """Return a position after which a lock has not changed. Renewals are none."""
+        """Return a position after which a lock has not changed, ignoring renewals."""
         if (held := self._locks.store.sessions.get(name)) is not None:
             return held.created_at
         return self._changed_at.get(name, self._known_at)

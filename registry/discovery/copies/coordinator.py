@@ -1,11 +1,13 @@
-"""Decides which process of a sync writes, and judges how a sync is doing.
+"""Decides which process of a sync may write, and judges the health of a sync.
 
-Ages are by wall clocks here. A wrong clock can only make another process the holder
-early or late; the log fences the former one, and only lease time ends copies.
+Ages here are measured with wall clocks. A wrong clock can only make another process
+take over too early or too late: the log fences out the former holder, and copies expire
+only by lease time.
 
-A sync reaches only the services that its token may register now. It neither sees,
-renews, changes nor ends its other copies. Each replica judges that by its own file of
-tokens, for the requests that it takes, and the last report in the log counts.
+A sync has access only to the services that its token may currently register. It cannot
+see, renew, change or end its copies of other services. Each replica checks this against
+its own token file, for the requests that it receives. If replicas disagree, the last
+report in the log wins.
 """
 
 from collections import Counter
@@ -54,18 +56,19 @@ from registry.wire.findings import Finding
 from registry.wire.syncs import SyncState
 from registry.wire.times import time_of
 
-# Another source with the same name waits longer than any restart of the holder takes.
+# How long a different source must wait to take over a sync's name. This is longer than
+# any restart of the holder takes.
 OTHER_SOURCE_S = 300.0
-# How long a client cannot take a name that an administrator has taken from it.
+# How long a client is blocked from a sync name after an administrator evicted it.
 BARRED_S = 300.0
-# Bounds for the ``Unrenewed`` of one report. Further services get their turn when these
-# have ended.
+# Limits for the ``Unrenewed`` leases in one report. Services that do not fit are added
+# to a later report, once the earlier leases have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
-# If a token's rights are longer, a report keeps only their digest.
+# If a token's permissions are longer than this, a report stores only their digest.
 MAX_RIGHTS_BYTES = 4 * 1024
-# The services that a problem names.
+# The maximum number of services that a problem message names.
 MAX_NAMED = 5
-# So many syncs have metrics of their own: first those that are in trouble.
+# At most this many syncs get their own metrics. Syncs with problems come first.
 MAX_WITH_METRICS = 500
 
 
@@ -93,17 +96,21 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
 
 
 def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True for a silent sync on a machine without containers, or in maintenance."""
+    """True if the sync is silent, but that leaves no copy in use outdated.
+
+    That is the case if its machine has no containers, or is in maintenance.
+    """
     record = catalog.syncs.records[name]
-    if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
+    # A Kubernetes sync also maintains EndpointSlices in its cluster.
+    if record.report.kind == "kubernetes":
         return False
-    if is_remote(name):  # Without its link, no service can fail over.
+    if is_remote(name):  # A link always matters: without it, no service can fail over.
         return False
     if not record.term:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
         return record.report.ended_empty and all(drained)
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
-    # Without copies, nothing shows that a source is away on purpose.
+    # A stale sync without copies gives no sign that its source is down on purpose.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
     return is_silent and not catalog.copies.has_undrained(name)
 
@@ -118,7 +125,7 @@ def _is_drained(catalog: Catalog, key: Key, machine: tuple[str, ...]) -> bool:
 
 
 def has_problem(record: SyncRecord, now_ms: int) -> bool:
-    """True if something of a sync's source may be missing, or outdated."""
+    """True if the sync's copies may be incomplete or outdated."""
     is_well = state_of(record, now_ms) in (SyncState.CURRENT, SyncState.APPLIED)
     return not record.is_removed and (not is_well or bool(record.report.problems))
 
@@ -131,7 +138,7 @@ def sync_findings(
     has_details: bool = True,
     concerns: Callable[[str], bool] = lambda _problem: True,
 ) -> Iterator[Finding]:
-    """Say what is wrong with a sync. The details may tell of any of its services."""
+    """Yield what is wrong with a sync. Details may mention any of its services."""
     if (record := catalog.syncs.records.get(name)) is None or record.is_removed:
         return
     report, state = record.report, state_of(record, now_ms)
@@ -190,7 +197,10 @@ def _lease_text(catalog: Catalog, name: str) -> str:
 
 
 def _doubts_about_link(catalog: Catalog, name: str) -> Iterator[Finding]:
-    """Name options that look like typing errors. They may be meant, so none alerts."""
+    """Yield findings for link options that look like typos.
+
+    The options may be intentional, so none of these findings raises an alert.
+    """
     report, there = catalog.syncs.records[name].report, datacenter_of(name)
     if report.source_name not in ("", there, UNNAMED):
         text = f"the link to {there} reads a cluster that calls itself"
@@ -207,7 +217,7 @@ def _doubts_about_link(catalog: Catalog, name: str) -> Iterator[Finding]:
 
 
 def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
-    """Return the numbers of each metric by the value of its label."""
+    """Return each metric's values, keyed by label value."""
     records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
@@ -236,7 +246,7 @@ def _sight(report: SyncReport) -> int:
 def _unrenewed(
     record: SyncRecord, lost: Collection[ServiceName]
 ) -> tuple[Unrenewed, ...]:
-    """Return the leases that the next report leaves as they are, oldest first."""
+    """Return the leases that the next report must not renew, oldest first."""
     last, left = record.report, set(lost)
     newest = Unrenewed(tuple(lost), record.position, record.at_ms, last.ttl_seconds)
     found, room_bytes = [], MAX_UNRENEWED_BYTES
@@ -252,7 +262,7 @@ def _unrenewed(
 
 
 def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
-    """Return the problem of a sync whose token has lost these services."""
+    """Return the problem message for a token that may no longer register ``lost``."""
     names = ", ".join(lost[:MAX_NAMED])[: limits.MAX_ORIGIN_LENGTH // 2]
     if len(lost) > MAX_NAMED:
         names += f" and {len(lost) - MAX_NAMED} more"
@@ -270,7 +280,7 @@ def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
 
 
 def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
-    """Return a warning for a standby that would change the failover."""
+    """Return a warning if a standby would fail over other services than the holder."""
     if set(held.failover) == set(standby.failover):
         return ()
     now, then = (", ".join(one.failover) or "no service" for one in (held, standby))
@@ -278,7 +288,7 @@ def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
 
 
 def _stored(rights: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the rights of a token as a report keeps them."""
+    """Return a token's permissions in the form in which a report stores them."""
     text = " ".join(ordered := tuple(sorted(rights))).encode()
     is_short = len(text) <= MAX_RIGHTS_BYTES
     return ordered if is_short else (f"#{sha256(text).hexdigest()}",)
@@ -298,9 +308,9 @@ class SyncWriter:
         rights: tuple[str, ...],
         deadline_s: float,
     ) -> None:
-        """``covers`` tells if the client may register a service; ``*``: all.
+        """``covers`` returns True if the client may register a service (``*``: all).
 
-        ``rights`` are the names and prefixes that it goes by.
+        ``rights`` holds the service names and prefixes that ``covers`` checks against.
         """
         self._context = context
         self._catalog = context.catalog
@@ -310,11 +320,12 @@ class SyncWriter:
         self._covers = covers
         self._rights = _stored(rights)
         self._deadline_s = deadline_s
-        # What the last call of ``report`` has added to the process's own problems.
+        # The problems that the last ``report`` call found, in addition to those that
+        # the sync process reported itself.
         self.problems: tuple[str, ...] = ()
 
     def record(self) -> SyncRecord | None:
-        """Return the record. Raises NotPermitted if it is out of the client's reach."""
+        """Return the sync's record. Raises NotPermitted if the client has no access."""
         record = self._catalog.syncs.records.get(self._name)
         if record is None or self._owns(record):
             return record
@@ -327,7 +338,7 @@ class SyncWriter:
         return record
 
     def _is_stranger_to(self, record: SyncRecord) -> bool:
-        """True if a sync has no copies, and may be for other clients' services."""
+        """True if the sync has no copies, and may be for another client's services."""
         if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
         if record.term:
@@ -354,7 +365,7 @@ class SyncWriter:
         return sorted(name for name in services if not self._covers(name))
 
     def copies(self) -> Collection[ServiceId]:
-        """Return the copies that the client may see; valid until a change."""
+        """Return the copies that the client may see. Valid until the next change."""
         syncs = self._catalog.syncs
         hidden = set(syncs.all_in(self._name, self._lost()))
         ids = syncs.all_of(self._name)
@@ -372,7 +383,7 @@ class SyncWriter:
         )
 
     def forbidden(self, service_id: str) -> str:
-        """Return why the client may not replace or end this copy; empty: it may."""
+        """Return why the client may not replace or end this copy, or '' if it may."""
         one = self._catalog.copies.get(service_id)
         if one is None or one.copy is None or one.copy.sync != self._name:
             return ""  # The catalog lets a sync change only its own copies.
@@ -384,7 +395,7 @@ class SyncWriter:
         )
 
     def _owns(self, record: SyncRecord) -> bool:
-        """True for the client of a sync, and for a token that can replace its token."""
+        """True if the client owns the sync, or its token can replace the owner's."""
         if record.report.client == self._client or self._covers("*"):
             return True
         had = record.report.rights
@@ -392,14 +403,15 @@ class SyncWriter:
         return has_all and not self._lost()
 
     async def report(self, report: SyncReport) -> int:
-        """Renew or take the lease, and return the term; 0: another process holds it.
+        """Renew or take the lease. Return the term, or 0 if another process holds it.
 
         Raises SyncNameTaken or TooManySyncs.
         """
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
             report = replace(report, source_error="", source_age_s=0.0)
             report = replace(report, is_partial=False, is_part_empty=False)
-        # After a refusal, this replica has applied the report that it had missed.
+        # Retry: when a write is refused, this replica has by then applied the report
+        # that it had missed.
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
@@ -412,11 +424,13 @@ class SyncWriter:
                 if not self._may_take_over(record, report):
                     self.problems = _other_options(record.report, report)
                     return 0
-                if not self._owns(record):  # It may have further copies by now.
+                # The sync may have copies that this replica has not applied yet.
+                if not self._owns(record):
                     await self._catch_up()
                     self.record()
             elif record is not None and record.term and record.report.source_error:
-                self._demand_same_source(record, report)  # It may know only now.
+                # The process may have identified its source only now.
+                self._demand_same_source(record, report)
             stored = self._within_rights(record, self._to_store(record, report))
             outcome = await self._store(stored, record.position if record else 0)
             if outcome.code is Code.OK:
@@ -437,13 +451,14 @@ class SyncWriter:
     def _within_rights(
         self, record: SyncRecord | None, report: SyncReport
     ) -> SyncReport:
-        """Return a report that does not renew the copies of lost services."""
+        """Return a report that renews only the copies that the token may register."""
         self.problems = ()
         if record is None or not (lost := self._lost()):
             return report
         leases = _unrenewed(record, lost) if self._knows_rights() else ()
         self.problems = (_lost_right(lost, leases),)
-        # All copies end with the sync, so a shorter lease would end these early.
+        # All copies end when the sync's lease ends. Keep the longer TTL, so that the
+        # unrenewed copies do not end early.
         ttls_s = (record.report.ttl_seconds, report.ttl_seconds)
         return replace(
             report,
@@ -465,7 +480,11 @@ class SyncWriter:
             )
 
     def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """A process without a list may be a typing error, so it only renews."""
+        """Return the report to store.
+
+        A process that cannot read its source may be misconfigured. So its report only
+        renews the lease, and keeps the stored source identity and TTL.
+        """
         rights = self._rights if self._knows_rights() else ()
         report = replace(report, client=self._client, rights=rights)
         if _sight(report):
@@ -478,9 +497,10 @@ class SyncWriter:
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
 
     def _aged(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """Carry on the age of a link's copies, which a new process does not know.
+        """Carry over the age of a link's copies, which a new process does not know.
 
-        Its settings count, since an operator may need others while the source is away.
+        The new process's settings do apply, because an operator may need to change them
+        while the source is unreachable.
         """
         if record is None or record.is_removed:
             return report
@@ -488,13 +508,15 @@ class SyncWriter:
         return replace(report, source_age_s=max(report.source_age_s, carried_s))
 
     def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
-        if new.is_stopping:  # A former holder would replace its successor's lease.
+        # Otherwise a stopping former holder would overwrite its successor's lease.
+        if new.is_stopping:
             return False
         if not record.term:
             return True
         self._demand_same_source(record, new)
         old = record.report
-        # A standby that has the right saves the copies that the holder does not renew.
+        # A standby with the missing permissions can rescue the copies that the holder
+        # may no longer renew.
         saves = bool(old.unrenewed and new.ttl_seconds) and not self._lost()
         is_better = (saves and _sight(new) >= max(1, _sight(old))) or (
             old.source_age_s >= TAKE_OVER_S and _sight(new) > _sight(old)
@@ -502,7 +524,8 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
-        if is_remote(self._name):  # Its process keeps the copies of a former source.
+        # A link's process itself protects the copies of a former source.
+        if is_remote(self._name):
             return
         old = record.report
         is_other = len({old.identity, new.identity} - {""}) > 1
@@ -519,7 +542,8 @@ class SyncWriter:
             )
 
     def _distance_s(self, record: SyncRecord) -> float:
-        # A report from a clock that was ahead must not hold the sync for longer.
+        # Use abs(), so that a report from a clock that ran ahead does not hold the sync
+        # for longer.
         return abs(self._context.clock.wall_ms() - record.at_ms) / 1000
 
     def _is_held(self, record: SyncRecord) -> bool:
@@ -535,7 +559,8 @@ class SyncWriter:
                 return False
             return record.admits(fence) and self._owns(record)
 
-        # ``forbidden`` must also know a copy that another replica has just made.
+        # Catch up also for a limited token: ``forbidden`` must see a copy that was just
+        # created through another replica.
         if not is_holder() or not self._covers("*"):
             await self._catch_up()
             if not is_holder():
@@ -544,9 +569,9 @@ class SyncWriter:
     async def end_copies(
         self, fence: Fence, ids: tuple[ServiceId, ...], crashed: str
     ) -> dict[ServiceId, str]:
-        """End some copies, after ``demand_holder``. Raises SyncHeld.
+        """End some copies. Call ``demand_holder`` first. Raises SyncHeld.
 
-        Returns those that are ``forbidden``, each with the reason.
+        Returns the ids that ``forbidden`` refused, each with the reason.
         """
         refused = {one: why for one in ids if (why := self.forbidden(one))}
         if not (ids := tuple(one for one in ids if one not in refused)):
@@ -560,7 +585,7 @@ class SyncWriter:
         return refused
 
     async def remove(self, *, is_admin: bool = False, force: bool = False) -> int:
-        """Remove the sync; count the ended copies.
+        """Remove the sync, and return the number of copies that ended.
 
         An administrator can remove the sync of another token while it runs: with
         ``force``, or if it has no copies. Raises UnknownSync, SyncHeld, NotPermitted.
@@ -591,18 +616,21 @@ class SyncWriter:
         return ended
 
     async def _evict(self, client: str) -> int:
-        """Replace a client's sync by a record that keeps the client from the name.
+        """Replace a client's sync with a record that blocks the client from the name.
 
-        Otherwise its next report would race with the sync that should have the name.
+        Otherwise the client's next report would race with the sync that should get the
+        name.
         """
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
         ended = 0
         while True:
-            syncs = self._catalog.syncs  # A restore replaces the store.
+            # Read again each time: a restore replaces the store.
+            syncs = self._catalog.syncs
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:
                 return ended
-            # The record ends with the last copy, so it may be stored twice.
+            # The record is deleted with the last copy, so it may have to be stored
+            # again.
             if record is None or not record.is_removed:
                 expected = record.position if record else 0
                 await self._store(

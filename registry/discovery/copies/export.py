@@ -1,18 +1,19 @@
-"""What a link reads at its source: all of our own instances, and then their changes.
+"""Exports our own instances to a link: first the full list, then the changes.
 
-The unit is an address with all of its instances, as they are now. The replica keeps
-nothing between two pages, since the ``Cursor`` says where to go on:
+The unit of export is an address with the current state of all its instances. The
+replica keeps no state between two pages, because the ``Cursor`` says where to continue:
 
     no cursor -> the whole list, by name and address -> the changes since it began -> …
 
-1. A page is ``complete`` if the reader then has everything up to one index. A list
-   is not of one moment, so it is only complete after the changes since its beginning.
-2. The list begins again if the cursor is of another cluster, of other patterns or
-   rights, or older than the changes that ``Watch`` remembers.
-3. No page goes back behind an earlier one, whichever replica answers.
+1. A page is ``complete`` if the reader then has everything up to one index. The full
+   list is not a snapshot, so it is only complete after the changes made since it began.
+2. The list restarts if the cursor belongs to another cluster, to other patterns or
+   permissions, or is older than the changes that ``Watch`` remembers.
+3. No page shows an older state than an earlier page, whichever replica serves it.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
-5. A page is not complete if one of its candidates has changed while it was made. It
-   may show a new leader, while the reader still has the tag on the former one.
+5. A page is not complete if an election candidate on it changed while the page was
+   built. The page may then show a new leader, while the reader still has the leader tag
+   on the former one.
 """
 
 from bisect import bisect_left
@@ -31,12 +32,12 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches, overlaps
 from registry.support.names.remote_names import is_remote
 
-# A page ends with the address that fills it.
+# A page ends after the address that brings it to this size.
 PAGE_BYTES = 1024 * 1024
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
-    """What a reader has got so far."""
+    """Records how far a reader has got in the export."""
 
     cluster_id: str
     # See ``Scope.digest``.
@@ -45,14 +46,15 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     seen: int
     # The reader needs the changes after this index.
     index: int
-    # True while the whole list goes on.
+    # True while the full list is still being sent.
     is_listing: bool = False
-    # The last address of an unfinished list, or of the unfinished entry ``index + 1``.
+    # The last address sent, if the full list or the log entry ``index + 1`` was only
+    # partly sent.
     after: Key | None = None
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """The services that a reader gets. Both are names and prefixes with ``*``."""
+    """The services that a reader gets. Both fields hold names and ``*`` prefixes."""
 
     wanted: tuple[str, ...]
     permitted: tuple[str, ...]
@@ -67,23 +69,23 @@ class Scope(msgspec.Struct, frozen=True):
         return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:
-        """Return a text that changes with the patterns."""
+        """Return a hash of the wanted and the permitted patterns."""
         patterns = sorted(self.wanted), sorted(self.permitted)
         return sha256(msgspec.json.encode(patterns)).hexdigest()[:16]
 
 
 class Page(msgspec.Struct, frozen=True):
-    """Some addresses, rendered."""
+    """One page of the export: rendered addresses, and the cursor for the next page."""
 
     addresses: list[bytes]
     cursor: Cursor
-    # True if the whole list begins with this page.
+    # True if this is the first page of the full list.
     is_first: bool
     is_complete: bool
 
 
 class ExportPages:
-    """Makes the pages of one replica."""
+    """Builds the export pages on one replica."""
 
     def __init__(
         self,
@@ -100,9 +102,10 @@ class ExportPages:
         self._page_bytes = page_bytes
 
     async def page(self, cluster_id: str, scope: Scope, cursor: Cursor | None) -> Page:
-        """Return the next page at once. The catalog must have reached ``seen``."""
+        """Return the next page without blocking. The catalog must be at ``seen``."""
         index, digest = self._catalog.index, scope.digest()
-        # List once more after each upgrade that adds to the pages.
+        # Changing the digest restarts the full list. That is needed after each schema
+        # upgrade that adds data to the pages.
         rules = self._catalog.rules
         digest += "+" * (rules.exports_held_back + rules.exports_schemes)
         if cursor and (cursor.cluster_id, cursor.scope) == (cluster_id, digest):
@@ -128,7 +131,7 @@ class ExportPages:
         return Page(found, cursor, is_first=False, is_complete=False)
 
     def _keys(self, scope: Scope, after: Key | None) -> Iterator[Key | None]:
-        """Yield None for each service, so that the caller can pause."""
+        """Yield the addresses in scope. A None per service lets the caller pause."""
         names = self._catalog.names()
         for name in islice(names, bisect_left(names, after[0]) if after else 0, None):
             yield None
@@ -159,7 +162,7 @@ class ExportPages:
         return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
 
     def _is_overtaken(self, found: Container[Key], index: int) -> bool:
-        """True if the page has an address of an election that has changed since."""
+        """True if an election candidate on the page has changed since ``index``."""
         if index == self._catalog.index:
             return False
         if (later := self._watch.since(index)) is None:
@@ -168,7 +171,10 @@ class ExportPages:
         return any(key in found and elections.get(key[0]) for _, key in later)
 
     def _cut_off(self, name: str) -> list[Key]:
-        """Any change of a service can begin or end its panic, which lists these."""
+        """Return the addresses of a service's ejected instances.
+
+        Any change to the service can start or end panic mode, which lists them again.
+        """
         service = self._catalog.instances.service(name)
         if service is None or not service.cut_off:
             return []
@@ -176,7 +182,7 @@ class ExportPages:
 
 
 def _in_order(changes: list[Change], cursor: Cursor) -> Iterator[Change]:
-    """Yield what the reader lacks, in an order that is the same on every replica."""
+    """Yield the changes that the reader lacks, in the same order on every replica."""
     done = (cursor.index + 1, cursor.after) if cursor.after else None
     for _, of_entry in groupby(changes, itemgetter(0)):
         yield from (one for one in sorted(of_entry) if done is None or one > done)

@@ -1,4 +1,4 @@
-"""What requests need to know of links: whose copies they get, and how old those are."""
+"""Tells requests which datacenter a service's copies come from, and their age."""
 
 from registry.discovery.copies.coordinator import age_s, state_of
 from registry.errors import RemoteInstance
@@ -8,19 +8,19 @@ from registry.wire.syncs import SyncState
 
 
 def source_of(catalog: Catalog, name: str) -> str:
-    """Return the datacenter whose instances a service lists; empty: our own."""
+    """Return the datacenter whose instances a service lists, or '' for our own."""
     failover = catalog.failovers.get(name)
     return datacenter_of(name) if failover is None else failover.datacenter
 
 
 def refuse_copy(catalog: Catalog, service_id: str) -> None:
-    """Raise RemoteInstance if an id is one of those that only a link writes."""
+    """Raise RemoteInstance if the id belongs to a copy that only a link may write."""
     if (there := datacenter_of(service_id)) and catalog.failovers.has_link(there):
         raise RemoteInstance(f"the instance {only_its_link(there)}")
 
 
 def link_age_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int:
-    """Return how old a datacenter's copies may be; 0: they are current, or none."""
+    """Return the maximum age of a datacenter's copies; 0 if current or absent."""
     record = catalog.syncs.records.get(link_name(datacenter))
     if record is None or record.is_removed:
         return 0

@@ -1,4 +1,4 @@
-"""Reads and changes the names that one sync has reserved, within a client's rights."""
+"""Reads and changes a sync's reserved names, within a client's permissions."""
 
 from collections.abc import Callable, Mapping
 
@@ -17,7 +17,7 @@ NO_ROOM = (
 
 
 class NameReserver:
-    """Serves one request. ``SyncWriter`` tells if the client may touch the sync."""
+    """Serves one request. ``SyncWriter`` checks the client's access to the sync."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class NameReserver:
         covers: Callable[[str], bool],
         deadline_s: float,
     ) -> None:
-        """``covers`` tells if the client may register a service."""
+        """``covers`` returns True if the client may register a service."""
         self._context = context
         self._sync = sync
         self._covers = covers
@@ -39,15 +39,15 @@ class NameReserver:
         return {name: owner for name, owner in owners.items() if self._covers(name)}
 
     def checksum(self) -> int | None:
-        """Return what changes with the reservations; None before schema 12."""
+        """Return a checksum of the sync's reservations, or None before schema 12."""
         if not self._context.proposals.agreed_rules().sync_parts:
             return None
         return self._context.catalog.reservations.checksums.get(self._sync, 0)
 
     async def reserve(self, fence: Fence, owners: Mapping[ServiceName, str]) -> bool:
-        """Reserve the free names that the client may register; False: no room.
+        """Reserve the free names that the client may register.
 
-        Raises SyncHeld.
+        Returns False if the limit on reserved names is reached. Raises SyncHeld.
         """
         permitted = tuple(item for item in owners.items() if self._covers(item[0]))
         if not permitted:

@@ -1,6 +1,7 @@
-"""Where the failing instances are: one host or zone may explain most of them.
+"""Groups failing instances by host and zone, since one may explain most failures.
 
-Lost instances count, too. Without checks, a dead host leaves nothing else behind.
+Lost instances count, too. Without health checks, they are the only trace that a dead
+host leaves.
 """
 
 from collections import Counter, defaultdict
@@ -23,11 +24,14 @@ from registry.wire.machines import FailingHost, Failures, FailureSummary
 LOST_FOR_MS = 3_600_000
 MAX_HOSTS = 100
 MAX_NAMES = 50
-# A place is named if it has at least so many failures, and more than half of all, ...
+# The summary blames a host or zone only if it has at least this many failures, and more
+# than half of all failures.
 MIN_FAILURES = 3
-# ... and most of its instances fail, or they fail so many times as often as others.
+# In addition, most of its instances must fail, or its failure rate must be at least
+# this multiple of the rate elsewhere.
 MIN_FACTOR = 2
-# It is no news that a place with this share of all instances has the failures, too.
+# The rate rule does not apply to a host or zone with more than this share of all
+# instances, since most failures would be there anyway.
 NEARLY_ALL = 0.8
 
 
@@ -63,14 +67,14 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
 
 
 def has_failed(instance: Instance) -> bool:
-    """True if an instance is unhealthy, or cut off without an operator."""
+    """True if an instance is unhealthy, or was ejected other than by an operator."""
     if instance.status is Status.HEALTHY:
         return instance.is_cut_off and not is_forced_open(instance)
     return instance.status is Status.UNHEALTHY
 
 
 async def lost_registrations(context: ReplicaContext) -> list[Registration]:
-    """Return the last registration of each empty address, if it ended in a loss."""
+    """Return the last registration of each address whose instance was recently lost."""
     catalog, since_ms = context.catalog, context.clock.wall_ms() - LOST_FOR_MS
     lane = context.pacer.lane("failures")
     ends = [gone for gone in catalog.tombstones.latest() if gone.at_ms > since_ms]

@@ -1,7 +1,8 @@
-"""The leader's duty to remove the records of machines that have left.
+"""A leader task that removes the records of machines that have left.
 
-A record with the annotation ``LEFT`` stays while it applies to an instance, so that no
-instance comes back onto the lists. Then it goes, and a new machine can use the address.
+A record with the annotation ``LEFT`` is kept as long as it applies to an instance, so
+that the instance is not listed again. After that the record is removed, and a new
+machine can use the address.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches
 
 EACH_S = 0.25
-# The pause grows by so much for each record that waits.
+# Each pending record adds this much to the pause between two rounds.
 PER_RECORD_S = 0.001
 
 _log = structlog.stdlib.get_logger("registry")
@@ -37,7 +38,7 @@ class LeftMachines:
         self._context = context
 
     async def run(self) -> None:
-        """Look for such records until cancelled."""
+        """Remove vacant records periodically, until cancelled."""
         while True:
             waiting = len(self._context.catalog.instances.annotated.of(*LEFT))
             await asyncio.sleep(EACH_S + waiting * PER_RECORD_S)

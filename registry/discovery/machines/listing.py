@@ -1,7 +1,7 @@
-"""Which machines there are: one definition for the command line and the console.
+"""Defines the list of machines, for both the command line and the console.
 
-A reader's list has each machine whose record it sees, and each other name that one of
-its instances is on, or was lost from in the last hour.
+A reader's list contains each machine whose record the reader may see. It also contains
+every other host that a visible instance runs on, or was lost from in the last hour.
 """
 
 import re
@@ -26,14 +26,14 @@ from registry.state.catalog.views import is_listed
 from registry.support.names.addresses import is_loopback
 from registry.wire.machines import Usage
 
-# A machine's `usage` names at most so many services, and so many zones.
+# A machine's `usage` names at most this many services, and this many zones.
 MAX_NAMES = 200
 _SORTED_AT_ONCE = 2_000
 _IP_ADDRESS = re.compile(r"[0-9.]+|.*:.*")
 
 
 class MachineList:
-    """The machines of one reader, for one request."""
+    """Lists the machines that one reader may see, for one request."""
 
     def __init__(self, context: ReplicaContext, sees: Sees) -> None:
         self._context = context
@@ -45,9 +45,9 @@ class MachineList:
     async def after(
         self, last: str, *, with_hosts: bool, only_troubled: bool
     ) -> AsyncIterator[Machine]:
-        """Yield machines in the order of ``host_value`` of their names.
+        """Yield the machines after ``last``, sorted by ``host_value`` of the name.
 
-        ``with_hosts``: also those without a record.
+        With ``with_hosts``, also yield hosts that have no machine record.
         """
         catalog, names = self._catalog, list[str]()
         async for records in self._lane.slices(catalog.machines.find()):
@@ -115,10 +115,11 @@ class MachineList:
 
 
 def _listed_under(registration: Registration) -> Sequence[str]:
-    """Return the names of the machines that an instance puts into the list.
+    """Return the machine names under which an instance appears in the list.
 
-    Beside a host name, an address is that of the same machine. Beside another address,
-    it may be that of a proxy. A sync knows the one machine of its copies.
+    If the instance's first name is a host name, its other addresses belong to the same
+    machine. If the first name is an IP address, it may be that of a proxy, so the other
+    names are listed too. A copy has exactly one machine, which its sync supplies.
     """
     if registration.copy is not None:
         return (host_value(site_of(registration)),)

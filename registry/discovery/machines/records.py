@@ -1,6 +1,6 @@
-"""Machines: what a reader sees of them, and what their records look like.
+"""Reads machines as a given reader may see them, and builds machine records.
 
-``registry.state.catalog.instances.machines`` says how they are stored.
+``registry.state.catalog.instances.machines`` describes how the records are stored.
 """
 
 import shlex
@@ -28,15 +28,17 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import canonical_host, is_loopback
 from registry.support.names.prefix_patterns import matches
 
-# How many machines a request reaches by one address.
+# The maximum number of machines that a request can select by one address.
 MAX_AT_AN_ADDRESS = 100
 _MAX_LOOKED_AT = 1_000
-# The instances in one paced step. Only a leak puts more on one machine.
+# How many instances are processed between two pauses. A machine has more only if
+# registrations leak.
 AT_ONCE = 1_000
-# The suffix of the id of a record that holds a maintenance.
+# The id suffix of a record that puts a machine into maintenance.
 MAINTENANCE = "/maintenance"
-# An annotation of a record that reaches fewer services than its writer may register:
-# the writer's services, with spaces between them. The key is stored in the log.
+# An annotation for a record that applies to fewer services than its writer may
+# register. Its value lists the writer's services, separated by spaces. The annotation's
+# key is stored in the log, so it must not change.
 WRITER = "machine.writer"
 
 
@@ -44,9 +46,9 @@ class Record(msgspec.Struct, frozen=True):
     """One record of a machine, as one reader sees it."""
 
     shown: Instance
-    # The services that it reaches, as far as the reader may know of them.
+    # The services that the record applies to, limited to those the reader may see.
     services: tuple[str, ...]
-    # True if the reader may know of all services that it reaches.
+    # True if the reader may see all services that the record applies to.
     is_whole: bool
     maintenance: Drain | None
 
@@ -70,7 +72,7 @@ class Machine(msgspec.Struct, frozen=True):
         return addresses_in(record.shown.registration for record in self.records)
 
     def holds(self, instance: Instance) -> bool:
-        """True if the instance has its status and its cause from this machine."""
+        """True if this machine is the reason why the instance is not healthy."""
         return instance.status is not Status.HEALTHY and any(
             cause_kinds.is_from_machine(instance.cause, record.shown)
             for record in self.records
@@ -85,7 +87,7 @@ async def instances_on(
 ) -> list[Instance]:
     """Like ``Instances.on_machine``, but it pauses, and leaves out hidden services.
 
-    An instance that comes or goes meanwhile may or may not be in the result.
+    An instance that is added or removed meanwhile may or may not be in the result.
     """
     values, named = set(map(host_value, names)), catalog.machines.guests.entries
     guests = dict.fromkeys(chain(*(named.get(name, ()) for name in values)))
@@ -95,7 +97,7 @@ async def instances_on(
     found: dict[InstanceKey, Instance] = {}
     async for part in lane.slices(candidates, AT_ONCE):
         instances = catalog.instances
-        for key in sorted(part):  # Sorted runs make the last sort short.
+        for key in sorted(part):  # Sorting each slice makes the final sort fast.
             if sees(key[0]) and (slot := instances.slot(key)) is not None:
                 machine = instances.newest_lease(slot).registration.machine
                 if (key in guests or not machine) and (one := instances.get(key)):
@@ -106,7 +108,7 @@ async def instances_on(
 async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> Machine:
     """Return the machine with this name. It may have no records, and no instances.
 
-    A reader sees a record if it may know of one of its services, or of an instance
+    A reader sees a record if it may see one of the record's services, or an instance
     that the record applies to.
     """
     records: list[Record] = []
@@ -139,7 +141,7 @@ async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> 
 async def nodes_at(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int
 ) -> list[Machine]:
-    """Return the first machines of other names that have this address."""
+    """Return up to ``limit`` machines that have ``word`` as an address, not as name."""
     records = (each.registration for each in catalog.machines.find(word))
     wanted = host_value(word)
     names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
@@ -158,7 +160,7 @@ async def machines_known_as(
 ) -> list[Machine]:
     """Return the machine with this name, and up to ``limit`` that have this address.
 
-    If none has a record, the word names a machine as long as instances are on it.
+    If no record matches, ``word`` still counts as a machine while instances run on it.
     """
     named = await machine_named(catalog, word, sees, lane)
     others = await nodes_at(catalog, word, sees, lane, limit)
@@ -167,7 +169,7 @@ async def machines_known_as(
 
 
 def as_one(word: str, found: list[Machine]) -> Machine:
-    """Join the result of ``machines_known_as``."""
+    """Merge the machines that ``machines_known_as`` returned into one."""
     if len(found) == 1:
         return found[0]
     records = [record for machine in found for record in machine.records]
@@ -177,7 +179,7 @@ def as_one(word: str, found: list[Machine]) -> Machine:
 
 
 def maintenance_warnings(catalog: Catalog, made: Registration | None) -> list[str]:
-    """Tell a client that its registration has landed in a maintenance."""
+    """Return warnings for a new registration whose machine is in maintenance."""
     if made is None or made.is_machine or not catalog.machines.has_trouble:
         return []
     return [
@@ -192,7 +194,7 @@ def maintenance_warnings(catalog: Catalog, made: Registration | None) -> list[st
 
 
 def is_named(record: Registration, name: str) -> bool:
-    """False for the record of another machine that has this name as an address."""
+    """True if ``name`` is the machine's name, and not just one of its addresses."""
     return host_value(record.machine[0]) == host_value(name)
 
 
@@ -205,11 +207,11 @@ def addresses_in(records: Iterable[Registration]) -> list[str]:
 def record_request(
     name: str, services: Collection[str], addresses: Iterable[str] = ()
 ) -> RegistrationRequest:
-    """Return the request for a writer's record, to which the caller adds the rest.
+    """Return the basic request for a machine record, for the caller to complete.
 
-    With probed checks it must also set ``initial_status`` to starting. The first
-    address is the main one. A loopback address names no machine, so the
-    instances at that host are not on it.
+    If the caller adds probed checks, it must also set ``initial_status`` to starting.
+    The first address is the main one. A loopback address identifies no machine, so
+    instances at that host do not count as being on this machine.
     """
     hosts = [canonical_host(address) for address in addresses if address]
     others = (h for h in hosts if not is_loopback(h) and h != host_value(name))
@@ -227,7 +229,7 @@ def record_request(
 
 
 def is_maintenance(record: Registration) -> bool:
-    """True if a record only holds a maintenance, and describes nothing."""
+    """True if a record exists only for a maintenance, not to describe a machine."""
     return record.service_id.endswith(MAINTENANCE)
 
 

@@ -1,12 +1,14 @@
-"""Writes to the records of machines, and to their maintenance.
+"""Writes machine records, and begins and ends the maintenance of machines.
 
-A writer is known by its *services*: the names, or prefixes with `*`, that it may
-register. What it writes applies to those services only, and it can end only what a
-writer with no more rights has written.
+A writer is identified by its *services*: the names, or prefixes with `*`, that it may
+register. Its records apply only to those services. It can remove a record only if it
+has all the permissions of the client that wrote the record.
 
-A maintenance has records of its own, which end with it. So it never races with a change
-of the machine's checks. All of this needs schema 9, else UpgradePending. The caller
-must first wait until this replica holds every acknowledged write.
+A maintenance has its own records, which are removed when it ends. So it never races
+with a change to the machine's checks.
+
+All writes need schema 9, and raise UpgradePending before that. The caller must first
+wait until this replica has applied every acknowledged write.
 """
 
 import asyncio
@@ -38,7 +40,7 @@ from registry.support.names.prefix_patterns import matches
 
 
 class MachineWriter:
-    """The writes of one client. They raise like ``Registrar``."""
+    """Writes machine records for one client. The methods raise like ``Registrar``."""
 
     def __init__(
         self, catalog: Catalog, registrar: Registrar, services: Collection[str]
@@ -48,7 +50,7 @@ class MachineWriter:
         self._services = services
 
     def may_change(self, record: Registration) -> bool:
-        """True if the record's writer had no more rights than the client."""
+        """True if the client has all the permissions of the record's writer."""
         return is_within(record, self._services)
 
     def records(self, word: str) -> list[Registration]:
@@ -56,14 +58,15 @@ class MachineWriter:
         return list(filter(self.may_change, self._all(word)))
 
     def named(self, name: str) -> list[Registration]:
-        """Like ``records``, without the machines that have this name as an address."""
+        """Like ``records``, but match only machine names, not addresses."""
         return [r for r in self.records(name) if is_named(r, name)]
 
     def reached(self, word: str) -> list[Registration]:
-        """Like ``records``, with those that know a machine at this address by name.
+        """Like ``records``, plus the records of machines that have this address.
 
-        Any token can give a name an address. So a record of that name counts only if
-        it has no other address, and applies to no instance that is elsewhere.
+        Any token can attach an address to a machine name. So if a record with that name
+        covers services that the address does not apply to, it counts only if it has no
+        address of its own, and applies to no instance that runs elsewhere.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -87,9 +90,10 @@ class MachineWriter:
         return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
-        """Return the machines with this address, and the services that it counts for.
+        """Map each machine with this address to the services the address applies to.
 
-        These are the client's services that the writer of the address may register.
+        These are the services that both the client and the writer of the address may
+        register.
         """
         found: dict[str, set[str]] = {}
         spellings: dict[str, str] = {}
@@ -104,10 +108,11 @@ class MachineWriter:
         return found
 
     def _names_for(self, word: str) -> list[str]:
-        """Return the name, then the addresses, that count for all of its services.
+        """Return the machine's name, then its addresses, from trusted records only.
 
-        Only records count whose writers may register all of the client's services.
-        Otherwise a narrow token could aim the maintenance at other services.
+        A record is trusted if its writer may register all of the client's services.
+        Otherwise a token with few permissions could redirect the maintenance to other
+        services.
         """
         trusted = [
             r
@@ -121,11 +126,11 @@ class MachineWriter:
         return [others[0].machine[0], *addresses_in((*others, *named)), word]
 
     def maintenance_of(self, word: str, mark: str = "") -> list[RegistrationRequest]:
-        """Return the records of a maintenance of the machine with this name or address.
+        """Return the maintenance records for the machine with this name or address.
 
-        The first one is for all services of the client. Each other name at the address
-        gets one for the services that its address counts for. Maintenances with
-        different marks do not replace each other.
+        The first record covers all services of the client. Each other machine name with
+        this address gets a record for the services that the address applies to.
+        Maintenances with different marks do not replace each other.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)
@@ -157,7 +162,7 @@ class MachineWriter:
         return max(await _together(map(begin, records)))
 
     async def end_maintenance(self, word: str, *, deadline_s: float) -> int:
-        """End each maintenance that the client may end; return how many records go."""
+        """End each maintenance that the client may end; return the record count."""
         records = list(filter(is_maintenance, self.reached(word)))
         return await self.remove(records, deadline_s=deadline_s)
 
@@ -190,7 +195,7 @@ class MachineWriter:
 
 
 async def _together[T](writes: Iterable[Awaitable[T]]) -> list[T]:
-    """Wait for all writes, which share their entries of the log, before raising."""
+    """Wait for all writes, then raise the first error. The writes share log entries."""
     results: list[T] = []
     for result in await asyncio.gather(*writes, return_exceptions=True):
         if isinstance(result, BaseException):

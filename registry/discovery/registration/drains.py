@@ -5,7 +5,7 @@ instances. It belongs to the address, so it survives restarts of the service. Ea
 these commands may be repeated.
 
 Ids and hosts are looked up in this replica's catalog. So the caller must first wait
-until it holds every write that was acknowledged before (``Discovery.reach``).
+until the replica has applied every acknowledged write (``Discovery.reach``).
 """
 
 import asyncio
@@ -34,11 +34,13 @@ from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import datacenter_of
 from registry.wire.advice import ADVICE
 
-# The keys in one command: few enough to forward it, and to apply it without a pause.
+# Addresses per command: few enough to forward the command, and to apply it without
+# stalling the event loop.
 KEYS_AT_ONCE = 200
-# The commands that share a round trip. One by one, a large host may miss the deadline.
+# How many commands are proposed concurrently. Proposed one by one, the commands for a
+# large host could miss the deadline.
 COMMANDS_AT_ONCE = 5
-# How many machines in maintenance an answer names.
+# The maximum number of machines in maintenance that a response names.
 MAX_MACHINES = 5
 
 _log = structlog.stdlib.get_logger("registry")
@@ -53,7 +55,7 @@ class DrainRequest(msgspec.Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class Drained:
-    """The number of instances, and the log index of the last command."""
+    """The result of a drain or undrain: the instance count and the last log index."""
 
     count: int
     index: int
@@ -147,7 +149,7 @@ class Drains:
         return _maintenances(records)
 
     async def datacenters_at(self, host: str) -> list[str]:
-        """Return the other datacenters that have an instance at a host."""
+        """Return the other datacenters that have an instance on this host."""
         wanted, found = canonical_host(host), set()
         async for name in self._lane.paced(self._catalog.instances.remote_names.all()):
             service = self._catalog.instances.service(name)
@@ -156,7 +158,7 @@ class Drains:
         return sorted(found)
 
     def others_at(self, service_id: ServiceId) -> int:
-        """Return how many other instances share the address, and so the drain."""
+        """Return how many other instances share the address, and thus its drain."""
         own = self._catalog.registration(service_id)
         return 0 if own is None else self._catalog.count_at(key_of(own)) - 1
 

@@ -1,8 +1,9 @@
-"""Decides whether a pod has its address to itself, before it may end other pods there.
+"""Checks that a pod has its address to itself, before it replaces other pods there.
 
-Pods with `hostNetwork` share their node's address, and NAT gives it to the connections
-of further pods. So a connection from an address does not show that the other pods there
-are dead. But every node runs a kubelet, and no pod does.
+Pods with `hostNetwork` share their node's address, and NAT makes the connections of
+other pods come from that address, too. So a connection from an address does not prove
+that the other pods at that address are dead. To tell a node's address from a pod's, we
+try the kubelet port: every node runs a kubelet, and no pod does.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ MAX_LOOKED_AT = 8
 
 
 async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bool:
-    """False if other pods have registered this address, and it may be that of a node.
+    """False if other pods have registered this address and it may be a node's.
 
     ``host`` is the IP address from which the pod's request came.
     """
@@ -27,7 +28,8 @@ async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bo
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(host, KUBELET_PORT)
-    except OSError as error:  # Silence may come from a firewall in front of a kubelet.
+    # A timeout may be caused by a firewall in front of a kubelet.
+    except OSError as error:
         return isinstance(error, ConnectionRefusedError)
     writer.close()
     return False

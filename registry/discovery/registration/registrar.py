@@ -1,8 +1,8 @@
-"""Register, heartbeat and deregister: from a checked request to commands in the log.
+"""Turns validated register, heartbeat and deregister requests into log commands.
 
-With an id all three can be repeated safely: registering again replaces the registration
-by itself, and a second heartbeat or deregistration changes nothing more. So an error
-about an unknown outcome always names the id.
+With an id, all three can be repeated safely: registering again replaces the
+registration with an equal one, and a second heartbeat or deregistration changes nothing
+more. So an error about an unknown outcome always names the id.
 """
 
 import asyncio
@@ -82,27 +82,28 @@ from registry.support.names.leader_tag import LEADER, without_leader_tag
 from registry.support.names.prefix_patterns import matches
 from registry.support.names.remote_names import is_remote
 
-# The kind of check of a registration that names a health endpoint only.
+# The check kind for a registration that gives only a health endpoint.
 DEFAULT_KIND = "http"
 # Time between two warnings about the same shared address.
 SHARED_WARNING_S = 300.0
 # The number of addresses for which the time of the last warning is kept.
 SHARED_WARNED = 1_000
-# The number of services that a warning names.
+# The maximum number of services that a warning names.
 SHARED_NAMED = 8
 
-# The warning about an unknown check cuts the sent id and the valid ids to this.
+# The warning about an unknown check truncates the sent id, and the list of valid ids,
+# to these lengths.
 _SHOWN_ID_CHARS = 40
 _SHOWN_IDS_CHARS = 80
 
 _log = structlog.stdlib.get_logger("registry")
 
-# Looking up a member of an enum takes long.
+# Bound once, because looking up an enum member is slow.
 _OK, _HEALTHY = Code.OK, Status.HEALTHY
 
 _IDS_AT_ONCE = 256
 _ID_BYTES = 16
-# These tables set the bits of the version and of the variant in a byte.
+# Translation tables that set a UUID's version bits and variant bits.
 _VERSION = bytes(byte & 0x0F | 0x40 for byte in range(256))
 _VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
 _ID = b"00000000-0000-0000-0000-000000000000 "
@@ -128,13 +129,14 @@ def service_ids() -> Iterator[str]:
 class CheckRules:
     """The health checks that this replica accepts.
 
-    A check that can never be made is refused with the registration, since it could only
-    fail later.
+    A registration with a check that can never run is refused, since the check would
+    only fail later.
     """
 
     # All kinds, and whether the libraries that they need are installed.
     kinds: Mapping[str, bool]
-    # Why an address may not be checked; empty if it may, and for names.
+    # Returns why an IP address may not be checked. Returns '' if it may be, and for
+    # host names.
     literal_refusal: Callable[[str], str]
 
     def judge(self, kind: str, host: str) -> None:
@@ -203,7 +205,8 @@ def _outcome_unknown(
 ) -> OutcomeUnknown:
     """Return the error that names the id under which a retry is safe.
 
-    ``is_repeatable``: the request named the id itself, so the same request is safe.
+    ``is_repeatable`` means that the request contained the id, so it is safe to send the
+    same request again.
     """
     unknown = OutcomeUnknown(
         "no answer by the deadline: the command may yet take effect; "
@@ -218,7 +221,7 @@ def _unknown_id(service_id: ServiceId, remedy: str = "") -> UnknownServiceId:
 
 
 def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
-    """Return the error for a command that did not take effect; None: withdrawn."""
+    """Return the error for a refused command, or for a withdrawn one (code None)."""
     if code is None:
         return ClientGone(
             "not registered: the client disconnected while it waited for a leader"
@@ -250,18 +253,19 @@ def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
 
 
 class StatusReport(msgspec.Struct, frozen=True, gc=False):
-    """The status that a service reports of itself with a heartbeat."""
+    """The status that a service reports about itself in a heartbeat."""
 
     status: Status
     note: str = ""
-    # The id of the reported check that it is for; empty: the whole instance.
+    # The id of the TTL check that the status is for. Empty if it is for the whole
+    # instance.
     check: str = ""
-    # Set if the status was sent in a word that only a check can have.
+    # Set if the client sent a status word that is only valid for checks.
     state: CheckState | None = None
 
     @property
     def finding(self) -> CheckFinding:
-        """The result of its check."""
+        """This report as the result of its check."""
         is_healthy = self.status is Status.HEALTHY
         state = self.state or (CheckState.PASSING if is_healthy else CheckState.FAILING)
         return CheckFinding(self.check, state, self.note)
@@ -269,18 +273,19 @@ class StatusReport(msgspec.Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class RegistrationDefaults:
-    """What a registration gets if its request does not say."""
+    """The defaults for fields that a registration request leaves out."""
 
     ttl_seconds: float
-    # The first status of a checked instance. Without a check nothing would change it.
+    # The initial status of an instance with a check. An instance without a check starts
+    # healthy, because nothing would change its status.
     initial_status: Status = Status.HEALTHY
-    # Whether a registration ends those of other services at its address.
+    # Whether a new registration ends other services' registrations at its address.
     exclusive: bool = False
     checks: CheckSettings = field(default_factory=CheckSettings)
 
 
 class Registrar:
-    """Turns checked requests into commands, and refusals into errors.
+    """Turns validated requests into commands, and refusals into errors.
 
     Every method returns the log index at which the write took effect.
     """
@@ -324,17 +329,19 @@ class Registrar:
         user: Callable[[], str] = str,
         pod: str = "",
     ) -> tuple[ServiceId, int]:
-        """Make or replace a registration. Returns its id as well as the index.
+        """Create or replace a registration. Return its id and the log index.
 
-        ``may_replace``: whether it may end the registrations of other services at its
-        address, if addresses are exclusive. If ``is_abandoned`` when it would be
-        proposed, it is not made: ClientGone. ``rights``: the services that its token
-        may register; None: all. ``user()``: see ``budgets.fair_share``. ``pod``: see
-        ``Register``.
+        - ``may_replace``: whether it may end other services' registrations at its
+          address, if addresses are exclusive.
+        - ``is_abandoned``: if it returns True just before the proposal, nothing is
+          registered, and ClientGone is raised.
+        - ``rights``: the services that the token may register, or None for all.
+        - ``user``: see ``budgets.fair_share``.
+        - ``pod``: see ``Register``.
 
-        Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
+        Raises a subclass of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
-        for a kind of check.
+        for an unsupported check kind.
         """
         if LEADER in request.tags:
             request = self._without_elected_tag(request)
@@ -367,7 +374,7 @@ class Registrar:
         is_abandoned: Callable[[], bool],
         deadline_s: float,
     ) -> int:
-        """Propose a registration, and again in a limit's reserve if its user may."""
+        """Propose a registration. At a limit, retry in the reserve if the user may."""
         quotas = self._quotas
         while True:
             if quotas.is_tight():
@@ -406,7 +413,11 @@ class Registrar:
         return self._quotas.growing(user, thing, size_bytes, is_return=is_return)
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
-        """A leader that writes back what it has read must not store the tag."""
+        """Remove the leader tag if it comes from an election.
+
+        A service's leader may read its own registration and write it back. That must
+        not store the tag permanently.
+        """
         election = self._catalog.elections.get(request.name)
         if election is None or not election.is_led_by((request.service_id or "",)):
             return request
@@ -424,10 +435,10 @@ class Registrar:
         rights: tuple[str, ...] | None = None,
         user: Callable[[], str] = str,
     ) -> bool:
-        """Make or replace the copy of a sync; without a fence, only check it.
+        """Create or replace a sync's copy. Without a fence, only validate it.
 
-        Returns True if it waits, because its instance has registered itself.
-        Raises like ``register``, or SelfRegistered or SyncHeld.
+        Returns True if the copy is kept waiting, because its instance has registered
+        itself. Raises like ``register``, or SelfRegistered or SyncHeld.
         """
         command = self._command(request, may_replace=False, rights=rights)
         service_id = command.service_id
@@ -471,7 +482,8 @@ class Registrar:
         ttl_s = request.ttl_seconds
         command = Register(
             *description_of(request),
-            # The id is chosen here, since nothing behind the log may be random (I1).
+            # Choose the id before proposing, since applying the log must be
+            # deterministic (I1).
             service_id=request.service_id or ServiceId(self._new_id()),
             at_ms=self._clock.wall_ms(),
             ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
@@ -486,7 +498,7 @@ class Registrar:
     def _needed_rights(
         self, rights: tuple[str, ...], request: RegistrationRequest
     ) -> tuple[str, ...]:
-        """Leave out the rights that the catalog will not ask for."""
+        """Return only the permissions that the catalog needs for this request."""
         name = request.name
         if rights == (name,):
             return ()
@@ -499,10 +511,11 @@ class Registrar:
         return found
 
     def _usable(self, lenient: Check, host: str) -> Check | None:
-        """Return what can be stored of a lenient check. It is never refused.
+        """Return the storable form of a lenient check, or None. It never raises.
 
-        Until its schema is agreed, the cluster does what its former version did: with
-        schema 5 it stores an ordinary check, and with the next schema no check.
+        Until the schema for lenient checks is finalized, the cluster behaves like its
+        previous version: with schema 5 it stores an ordinary check, and with the next
+        schema no check.
         """
         try:
             self._checks.judge(lenient.kind, host)
@@ -551,8 +564,8 @@ class Registrar:
 
         With ``name``, a report counts only if the registration is of that service. The
         lease is renewed first, since any heartbeat proves that the service lives. Only
-        a heartbeat with a ``sender`` waits for others, and for long only if it
-        ``is_routine``. Raises like ``deregister``.
+        a heartbeat with a ``sender`` is delayed for batching, and it gets a long delay
+        only if it ``is_routine``. Raises like ``deregister``.
         """
         try:
             wait_s = self._wait_s(
@@ -581,7 +594,7 @@ class Registrar:
         if report is None:
             return index
         if wait_s > SHORT_WAIT_S and code is _OK and self._is_past(service_id, index):
-            # A later registration or deregistration has overtaken this status (I5).
+            # A later registration or deregistration has superseded this status (I5).
             return index
         reported = await self._write_report(service_id, report, deadline_s, name, warn)
         return max(index, reported)
@@ -622,7 +635,7 @@ class Registrar:
         report: StatusReport | None,
         name: str,
     ) -> float:
-        """Return how long a heartbeat may wait for others to share its log entry."""
+        """Return how long a heartbeat may be delayed to share a log entry."""
         if sender is IN_A_ROW and report is None:
             lease = self._catalog.lease(service_id)
             return AT_ONCE if lease is None or lease.expired else SHORT_WAIT_S
@@ -657,7 +670,7 @@ class Registrar:
         return is_repeated(registration, self._catalog.results.of(service_id), finding)
 
     def _is_past(self, service_id: ServiceId, index: int) -> bool:
-        """True if the id has ended, or its instance was registered since ``index``."""
+        """True if the id has ended, or its instance re-registered since ``index``."""
         catalog = self._catalog
         if (found := catalog.registration(service_id)) is None:
             return True
@@ -683,9 +696,9 @@ class Registrar:
         name: str = "",
         sender: Sender | None = None,
     ) -> int:
-        """Store the result of a reported check; a long output is cut.
+        """Store the result of a TTL check. A long output is truncated.
 
-        With a ``sender``, a report that changes nothing may wait for others.
+        With a ``sender``, a report that changes nothing may be delayed for batching.
         Raises like ``deregister``, or UnknownCheck.
         """
         command = self._check_report(service_id, finding, name)
@@ -718,7 +731,8 @@ class Registrar:
     def _held(
         self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
     ) -> Awaitable[int]:
-        if self._others.is_gathering:  # The report must not overtake these commands.
+        # The report must not overtake the commands being batched.
+        if self._others.is_gathering:
             return self._propose(command, command.service_id, deadline_s)
         group, place = self._renewer.report(
             command, deadline_s=deadline_s, wait_s=wait_s, sender=sender
@@ -734,9 +748,9 @@ class Registrar:
         reason: str = "",
         name: str = "",
     ) -> int:
-        """Begin or end a drain that ends with the registration; a long reason is cut.
+        """Begin or end a drain that lasts only as long as the registration.
 
-        Raises like ``deregister``.
+        A long reason is truncated. Raises like ``deregister``.
         """
         command = SetMaintenance(
             service_id=service_id,
@@ -782,7 +796,11 @@ class Registrar:
         return report.status is not Status.HEALTHY or not self._must_pass_check(slot)
 
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
-        """Return the status that a failing check gives once no report hides it."""
+        """Return the command for a failing check that a "healthy" report uncovers.
+
+        The service's own status hid the check's result until now. Returns None if no
+        check fails.
+        """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
         status, cause = status_by_results(failing)
@@ -844,7 +862,7 @@ def _no_such_check(sent: str, valid: Sequence[str]) -> str:
 def _replaces_cause(report: StatusReport, cause: str) -> bool:
     """True if the service's own "unhealthy" must replace the cause of a check.
 
-    Otherwise the next check that passes would make the service healthy against its own
-    word.
+    Otherwise the next check that passes would make the service healthy although it
+    reported itself unhealthy.
     """
     return report.status is Status.UNHEALTHY and kind_of(cause) not in SAID

@@ -1,11 +1,12 @@
 """Finds registrations by their short ids, which work in place of the full ones.
 
-A protocol derives a short id from a registration; several may have the same. The index
-is not part of the catalog. It is built when a client first sends what can be a short
-id, and follows the catalog from then on. So it costs nothing until then.
+A protocol derives a short id from a registration; several registrations may have the
+same short id. The index is not part of the catalog. It is built when a client first
+sends what can be a short id, and follows the catalog from then on. So it costs nothing
+until then.
 
 Invariant: while ``_scan`` is None, the index has each present or ended registration
-with a short id. It may also have outdated entries, so a look-up checks what it finds.
+with a short id. It may also have outdated entries, so a lookup checks what it finds.
 """
 
 from collections import deque
@@ -19,7 +20,7 @@ from registry.state.catalog.commands import InstanceKey
 from registry.state.catalog.machine import Listener
 from registry.state.catalog.records import key_of
 
-# How many ids the error for an ambiguous id names.
+# The maximum number of ids that the error for an ambiguous id lists.
 MAX_NAMED = 5
 
 
@@ -28,12 +29,12 @@ class Derivation(NamedTuple):
 
     # Returns the short id of a registration; empty if it has none.
     short_id_of: Callable[[Registration], str]
-    # False if no short id looks like this text.
+    # Returns False if the text cannot be a short id.
     may_be_short: Callable[[str], bool]
 
 
 class ShortIds(Listener):
-    """The short ids of one replica."""
+    """One replica's index from short ids to full ids."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
@@ -47,11 +48,11 @@ class ShortIds(Listener):
         self._scan: Iterator[None] | None = None
 
     def derive(self, derivation: Derivation) -> None:
-        """Say what short ids are. Call it once, before the first request."""
+        """Set how short ids are derived. Call it once, before the first request."""
         self._short_id_of, self.may_be_short = derivation
 
     def is_exact(self, sent: str, covers: Callable[[str], bool]) -> bool:
-        """True if an id stands for itself, and needs no look-up."""
+        """True if the sent id can be used as it is, without a lookup."""
         if not self.may_be_short(sent):
             return True
         found = self._catalog.registration(sent)
@@ -60,11 +61,11 @@ class ShortIds(Listener):
     async def meant(
         self, sent: str, covers: Callable[[str], bool], *, by_address: bool = False
     ) -> ServiceId | None:
-        """Return the id that a client means, among the services that ``covers`` allows.
+        """Resolve a sent id to a full id, among the services that ``covers`` allows.
 
-        A present registration comes before ended ones, and a full id before short ones.
-        ``by_address``: the request acts on an address, whichever id there is named.
-        Raises AmbiguousId.
+        A live registration takes precedence over ended ones, and a full id over short
+        ones. ``by_address`` means that the request acts on an address, so several ids
+        at one address are not ambiguous. Raises AmbiguousId.
         """
         if self.is_exact(sent, covers):
             return ServiceId(sent)
@@ -103,7 +104,7 @@ class ShortIds(Listener):
         return gone.position if gone else 0
 
     async def _settle(self) -> None:
-        """Finish the index. Callers share the work, and a later one continues it."""
+        """Finish building the index. Concurrent and later callers share the work."""
         if not self._is_used:
             self._is_used = True
             self._context.listen(self)

@@ -1,17 +1,18 @@
-"""When each log index was applied here, in lease time: one small table for all leases.
+"""Records when this replica applied each log index, in lease time.
 
-A lease names the position of its last renewal, and this table says when that was. So a
-renewal writes no time, and every replica has the times that it needs if it becomes the
-leader.
+A lease stores the position of its last renewal, and this one small table maps that
+position to a time. So a renewal needs no timestamp, and every replica has the times
+that it needs if it becomes the leader.
 
     level 0  buckets of 20 ms, the newest     each bucket: its last index and time
     level 1  buckets of 80 ms, older ones
     level 2  buckets of 320 ms, ...           LENGTH buckets a level: bounded memory
 
-A look-up returns the last time of the bucket. That is never too early, and too late by
+A lookup returns the last time of the bucket. That is never too early, and too late by
 at most the width of the bucket, which grows with age (20 ms within a lease of five
-minutes). Indexes older than the table have the time of its beginning: after a restart,
-everything has the moment at which it was restored. Pure.
+minutes). An index that is older than the table gets the table's first time. So after a
+restart, all restored entries count as applied at the moment of the restore. This module
+does no I/O and reads no clock.
 """
 
 from array import array
@@ -20,9 +21,10 @@ from bisect import bisect_left
 WIDTH_S = 0.02
 FACTOR = 4
 LEVELS = 8
-# Level 0 alone reaches back five minutes, all together three months.
+# Buckets per level. Level 0 alone covers five minutes, and all levels together cover
+# three months.
 LENGTH = 16_384
-# Buckets of level 0 that are searched first.
+# How many of the newest buckets of level 0 are searched first.
 RECENT = 8
 
 
@@ -36,7 +38,7 @@ class ApplyTimes:
         self._levels = [(array("q"), array("d")) for _ in range(LEVELS)]
 
     def restart(self, index: int, at_s: float) -> None:
-        """Give everything up to ``index`` this time."""
+        """Clear the table, and record ``at_s`` for all indexes up to ``index``."""
         for indexes, times in self._levels:
             del indexes[:], times[:]
         self._append(0, index, at_s)

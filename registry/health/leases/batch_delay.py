@@ -1,21 +1,28 @@
-"""How long a proof of life may wait for others. Pure: the caller gives the time.
+"""Decides how long a heartbeat may be delayed, so that several share a log entry.
 
-A client that sends the proofs of many instances one after another would pay every wait,
-so a proof waits only after a long pause of its client, and for a small share of it.
+A *proof* (of life) is a heartbeat or the report of a TTL check. A client that sends the
+proofs of many instances one after another would be slowed by every delay. So a proof
+gets a long delay only if its client paused for a long time before sending it, and the
+delay is a small fraction of that pause. This module reads no clock: the caller passes
+the time.
 
-1. The client is its connection, if that was answered before, and else its address. But
-   a script may keep a connection for each instance. So an address that has sent a
-   series of proofs is one client, unless its proofs overlap: then several share it.
-2. The pause is the shorter of the client's last two, so the first proof of a round does
-   not wait either. A new client, and one with an unanswered proof, has not paused.
-3. A few proofs in a row, each right after the last answer, come from one sender. For
-   some minutes that client has no pause, and each further proof of the row outweighs
-   one overlap. A row is a series, and so is a longer run without a long pause.
-4. A client with several instances may ask the replicas in turn, and then seems to pause
-   that many times as long as it does.
-5. A connection whose proofs follow an answer to its address at once, twice running, has
-   not paused either. It belongs to a script, even if others share the address.
-6. On a replica that is nearly idle no proof waits, as that would save little.
+1. A client is identified by its connection if that connection has had a response
+   before, and otherwise by its address. But a script may keep one connection per
+   instance. So an address that has sent a series of proofs counts as one client, unless
+   its proofs overlap, which shows that several clients share the address.
+2. The pause that counts is the shorter of the client's last two, so the first proof of
+   a script's round is not delayed either. A new client, or one with a proof still in
+   flight, counts as not having paused.
+3. A *row* is a few proofs that each follow right after the previous response, and so
+   come from one sender. For some minutes after a row, the client counts as not pausing,
+   and each further proof of the row cancels one overlap. A *series* is a row, or a
+   longer run of proofs without a long pause.
+4. A client with several instances may use the replicas in turn. To each replica, its
+   pauses then look longer by a factor of the number of replicas.
+5. If a connection's proof immediately follows a response to its address, twice in
+   succession, the connection has not paused either. It belongs to a script, even if
+   other clients share the address.
+6. On a nearly idle replica no proof is delayed, as batching would save little.
 """
 
 from collections import OrderedDict, deque
@@ -35,9 +42,10 @@ ROW, QUICK_S = 3, 0.1
 # A series is this many consecutive pauses that are not long. Independent
 # instances on a host seldom make one, unless there are dozens.
 SERIES = 6
-# A proof follows an answer at once within this time.
+# A proof that arrives within this time of a response follows it immediately (rule 5).
 FOLLOWS_S = 0.005
-# The highest count of overlaps. They outweigh the chance rows of a busy shared address.
+# The cap on an address's overlap count. The overlaps outweigh the rows that occur by
+# chance at a busy shared address.
 MAX_OVERLAPS = 8
 # How long a row, a series and an overlap are remembered.
 REMEMBERED_S = 300.0
@@ -48,7 +56,7 @@ MAX_ADDRESSES = 65_536
 
 
 class Pace(msgspec.Struct, gc=False):
-    """How one address or one connection has sent its proofs."""
+    """The timing of the proofs from one address or one connection."""
 
     unanswered: int = 0
     answered_s: float | None = None
@@ -56,7 +64,7 @@ class Pace(msgspec.Struct, gc=False):
     quick_pauses: int = 0
     short_pauses: int = 0
     overlaps: int = 0
-    # The id in the last proof, and whether that proof followed an answer at once.
+    # The id in the last proof, and whether that proof immediately followed a response.
     service_id: str = ""
     has_followed: bool = False
     in_row_until_s: float = -inf
@@ -66,7 +74,7 @@ class Pace(msgspec.Struct, gc=False):
     busy_until_s: float = -inf
 
     def arrived(self, now_s: float, long_pause_s: float) -> float:
-        """Note a proof, and return the pause that counts for it."""
+        """Record a proof, and return the client's effective pause (rule 2)."""
         self.unanswered += 1
         if self.unanswered > 1:
             self.shared_until_s = now_s + REMEMBERED_S
@@ -96,9 +104,11 @@ class Sender(msgspec.Struct, gc=False):
     """The client of one proof."""
 
     address: str
-    # Its connection's pace; a new one if the connection says nothing of the client.
+    # The connection's pace, or a fresh one if the connection does not identify the
+    # client.
     connection: Pace
-    # Its address's pace, set when the proof arrives. None: ``answered`` does nothing.
+    # The address's pace, set when the proof arrives. While it is None, ``answered``
+    # does nothing.
     at_address: Pace | None = None
     # How long the proof was held, if it had more than the short wait.
     waited_s: float = 0.0
@@ -106,7 +116,7 @@ class Sender(msgspec.Struct, gc=False):
     is_in_row: bool = False
 
     def answered(self, now_s: float) -> None:
-        """Note the answer, or the failure, of a proof that has ``arrived``."""
+        """Record the response, or the failure, of a proof that has ``arrived``."""
         if (at_address := self.at_address) is not None:
             connection = self.connection
             at_address.unanswered -= 1
@@ -114,8 +124,9 @@ class Sender(msgspec.Struct, gc=False):
             at_address.answered_s = connection.answered_s = now_s
 
 
-# Stands for a connection that sends in a row right now. Its proofs get the short wait
-# without a closer look, which would cost a saturated replica some per cent of its CPU.
+# A shared sender for any connection that is currently sending proofs back to back. Its
+# proofs get the short wait without further bookkeeping, which would cost a saturated
+# replica a few percent of its CPU.
 IN_A_ROW = Sender("", Pace(in_row_until_s=inf), is_in_row=True)
 
 
@@ -140,7 +151,7 @@ class BatchDelay:
         return max(SHORT_WAIT_S, min(pause_s * PAUSE_SHARE, LONG_WAIT_S))
 
     def _pause_s(self, sender: Sender, service_id: str, now_s: float) -> float:
-        """Return the client's pause; 0 unless it is long."""
+        """Return the client's pause if it is long, and otherwise 0."""
         addresses, connection = self._addresses, sender.connection
         if (at_address := addresses.get(sender.address)) is None:
             at_address = addresses[sender.address] = Pace()

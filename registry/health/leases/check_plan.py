@@ -1,6 +1,6 @@
 """How each check of an instance is probed, and how long its lease lasts.
 
-What the registration asks for comes first, then the registry's settings.
+Values in the registration take precedence over the registry's settings.
 """
 
 from base64 import b64encode
@@ -13,27 +13,28 @@ from registry.model import Check, NamedCheck, OtherProbe, Registration
 from registry.ports import ProbeTarget
 from registry.support.wording.redaction import HIDDEN, has_hidden
 
-# For the question to the other replicas and their answers, beside the time-out of their
-# probes.
+# The time allowed for asking other replicas for a second opinion, in addition to the
+# timeout of their probes.
 OPINIONS_S = 3.0
-# The HTTP API refuses shorter ones. This is a second guard: they would keep the loop
-# busy.
+# The HTTP API already refuses shorter intervals. This is a second guard, because they
+# would keep the event loop busy.
 MIN_INTERVAL_S = 0.1
-# A lenient check runs at least so often within a TTL, to renew the lease in time.
+# A lenient check runs at least this many times per TTL, to renew the lease in time.
 LENIENT_PROBES_PER_TTL = 4
-# The login of a URL is stored as a header.
+# Credentials in a URL are stored as a Basic header. This is that header for hidden
+# credentials.
 _HIDDEN_LOGIN = "Basic " + b64encode(f"{HIDDEN}:".encode()).decode()
 
 
 @dataclass(frozen=True, slots=True)
 class CheckSettings:
-    """The settings for registrations that ask for nothing else."""
+    """The default check settings, for registrations that do not override them."""
 
     interval_s: float = 30.0
     timeout_s: float = 5.0
     failures: int = 3
     successes: int = 1
-    # How long an expired instance with a check stays known; 0: for ever.
+    # How long an expired instance with a check is kept. 0 keeps it forever.
     deregister_after_s: float = 3600.0
 
 
@@ -61,17 +62,17 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def named(self) -> NamedCheck | None:
-        """Its check, if that has an id and a stored result."""
+        """The check, if it is a named check, which has an id and a stored result."""
         return self.check if isinstance(self.check, NamedCheck) else None
 
     @property
     def check_id(self) -> str:
-        """Empty for the field ``check``, and for a ``health_endpoint``."""
+        """The named check's id. Empty for a plain ``check`` or ``health_endpoint``."""
         return self.check.id if isinstance(self.check, NamedCheck) else ""
 
     @property
     def is_strict(self) -> bool:
-        """True if it is probed at its interval, and no sooner whatever it finds."""
+        """True if it is probed only at its interval, with no early retries."""
         return isinstance(self.check, NamedCheck) and self.check.interval_seconds > 0
 
     @property
@@ -115,7 +116,7 @@ def lacks_secret(check: Check) -> bool:
 
 
 def is_hidden_header(value: str) -> bool:
-    """True if the value of a header only stands for a secret."""
+    """True if a header's value is the placeholder for a hidden secret."""
     return value in (HIDDEN, _HIDDEN_LOGIN)
 
 
@@ -132,11 +133,12 @@ def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
 
 
 def lease_s(registration: Registration, settings: CheckSettings) -> float:
-    """Return how long one proof of life lasts; 0 means a permanent registration.
+    """Return how long a renewal lasts. 0 means a permanent registration.
 
-    With checks it is at least the time of the slowest verdict: all failures, then the
-    opinions of the other replicas. Their answer may be the only proof of life of an
-    instance that the leader cannot reach. A lenient check never lengthens it.
+    With checks, the lease is at least as long as the slowest check needs to declare the
+    instance unhealthy: all failed probes, then the second opinions of the other
+    replicas. Their opinion may be the only proof of life for an instance that the
+    leader cannot reach. A lenient check never lengthens the lease.
     """
     return _lease_s(registration, _probed_checks(registration), settings)
 
@@ -162,7 +164,8 @@ def _probed_checks(registration: Registration) -> list[Check]:
         return []
     named = (c for c in registration.checks if not c.is_reported and c is not first)
     checks = [first, *named]
-    # Consul's API can add full checks, and then those alone count.
+    # Consul's API can add ordinary checks to a lenient one. The lenient check is then
+    # ignored.
     return (checks[1:] or checks) if first.is_lenient else checks
 
 
@@ -190,13 +193,14 @@ def _plan(
         successes=max(1, check.successes or settings.successes),
         expected_status=check.expected_status,
         lease_s=lasts_s,
-        # The check of a ``health_endpoint`` is made up, and need not stay in memory.
+        # The check for a ``health_endpoint`` is synthesized, and need not stay in
+        # memory.
         check=named or registration.check,
         origin=registration.origin,
     )
 
 
 def _pace_s(check: Check, settings: CheckSettings) -> tuple[float, float]:
-    """Return the interval and the time-out. Only a default is cut to the interval."""
+    """Return the interval and timeout. Only a default timeout is capped."""
     interval_s = max(MIN_INTERVAL_S, check.interval_seconds or settings.interval_s)
     return interval_s, check.timeout_seconds or min(interval_s, settings.timeout_s)

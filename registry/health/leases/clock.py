@@ -1,31 +1,36 @@
-"""Lease time: a clock that runs only while the registry could take a proof of life.
+"""Lease time: a clock that runs only while the registry can accept heartbeats.
 
-    able, observed at least every 0.25 s          -> it runs
-    loop busy, SIGSTOP, machine asleep            -> that span does not count
-    unable (no leader, no quorum, no commits)     -> it stops, and owes the time that it
-                                                     counted before this was noticed
-    a voter is overloaded (`postponement.py`)     -> that span does not count
+- It runs while the registry is able to accept them, if it is observed at least every
+  0.25 s.
+- It skips a span in which the loop was busy, the process was stopped (SIGSTOP), or the
+  machine was asleep.
+- It stops while the registry is unable (no leader, no quorum, no commits). The time
+  that it counted before the problem was noticed becomes a debt.
+- It skips a span in which a voter is overloaded (`postponement.py`).
 
-So a lease never ends early by a span in which it could not have been renewed (I4),
-whatever the reason was. Each replica has a clock of its own, and only differences have
-a meaning. Pure: the caller gives the monotonic time.
+So time in which a lease could not have been renewed never counts against that lease
+(I4), whatever the reason was. Each replica has its own clock, and only differences
+between its readings are meaningful. This module reads no clock: the caller passes the
+monotonic time.
 """
 
 from collections.abc import Callable
 from math import inf
 
-# A span between two observations that is longer does not count.
+# A gap between two observations that is longer than this does not count as lease time.
 LONGEST_SPAN_S = 0.25
 
-# A leader without a majority steps down after 0.55 s, and is missed after 0.35 s. One
-# with longer timeouts appends an entry at that time, which is then seen not to commit.
+# The longest time that an outage can go unnoticed. A leader without a majority steps
+# down after 0.55 s, and its silence is noticed after 0.35 s. A leader with longer
+# timeouts appends an entry at that point, and the outage shows when that entry does not
+# commit.
 MAX_OWED_S = 1.0
 
 
 class LeaseClock:
-    """Invariant: the counted time never goes back, nor faster than monotonic time.
+    """Invariant: counted time never goes back, and never outruns monotonic time.
 
-    The time that is read may be ahead of it, by LONGEST_SPAN_S at most.
+    The time that ``read`` returns may be ahead of it by at most LONGEST_SPAN_S.
     """
 
     def __init__(self) -> None:
@@ -34,13 +39,14 @@ class LeaseClock:
         self._able = False
         # Monotonic time up to which time was counted.
         self._counted_s: float | None = None
-        # Time that may still turn out not to count.
+        # Recently counted time that may still turn out to have been part of an outage.
         self._doubt_s = 0.0
         # Time that was counted by mistake. It is paid off before time counts again.
         self._debt_s = 0.0
-        # Since when the clock has run without a break; None while it stands.
+        # When the clock's current uninterrupted run began. None while it is stopped.
         self._steady_from_s: float | None = None
-        # When a span was last postponed. Other replicas may have counted it.
+        # When ``postpone`` last skipped a span. Other replicas may have counted that
+        # span.
         self.postponed_s = -inf
         # How long a proof of life takes to get into the log; 0 unless disks are slow.
         self.write_s = 0.0
@@ -75,7 +81,7 @@ class LeaseClock:
         self._observed_s = now_s
 
     def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
-        """Before ``observe``: leave out the last span, if ``takes`` accepts it."""
+        """Skip the last span if ``takes`` returns True. Call before ``observe``."""
         if self._able and (span_s := self._span_s(now_s)) and takes(span_s):
             self._observed_s = self.postponed_s = now_s
 
@@ -86,7 +92,7 @@ class LeaseClock:
         return self._value_s + max(0.0, self._span_s(now_s) - self._debt_s)
 
     def steady_s(self, now_s: float) -> float:
-        """Return how long the clock has run without a break; 0 while it stands."""
+        """Return how long the clock has run without a break; 0 while stopped."""
         begin_s, seen_s = self._steady_from_s, self._observed_s
         if begin_s is None or seen_s is None or now_s - seen_s > LONGEST_SPAN_S:
             return 0.0

@@ -1,12 +1,12 @@
-"""Tells the lease clock of each replica if proofs of life can be taken now.
+"""Tells a replica's lease clock whether heartbeats can be accepted right now.
 
-They can if the replica has caught up, heard the leader (as the leader: a majority) a
-moment ago, has applied what is in the log (so it was synced and committed), and has
-disk space.
+They can if all of these are true: the replica has caught up; it has just heard from the
+leader (or, if it is the leader, from a majority); it has applied its whole log, which
+shows that syncing and committing work; and it has disk space.
 
-On slow disks every commit takes long, and a clock that stopped for each would never end
-a lease. So once slow commits are usual, the clock runs through them, and leases last
-longer by the time that a write takes.
+On slow disks every commit takes long, and a clock that stopped for each commit would
+never end a lease. So once slow commits are the norm, the clock keeps running during
+them, and leases are extended by the time that a write takes.
 """
 
 import asyncio
@@ -20,8 +20,8 @@ from registry.limits.overload import Overload
 from registry.ports import Clock, ClusterView
 
 EACH_S = 0.05
-# Appends and the keep-alives of an idle leader come every 50 ms. This is three times
-# the usual silence, and a margin.
+# The leader counts as silent after this time. Its appends or keep-alives arrive every
+# 50 ms. This is three times the usual silence, plus a margin.
 HEARD_S = 0.35
 USUAL_SILENCE_S = 0.1
 COMMITS_S = 0.25
@@ -29,8 +29,8 @@ COMMITS_S = 0.25
 USUAL_COUNT, USUAL_WITHIN_S = 3, 30.0
 # A commit that takes longer is an outage, however often it happens.
 SLOWEST_COMMIT_S = 2.5
-# With little disk space a replica refuses writes. In a cluster of one those are all
-# writes.
+# A replica that is low on disk space refuses writes. In a cluster of one replica, no
+# write can then succeed.
 DISK_LOW = "disk_low"
 
 
@@ -50,11 +50,11 @@ class LeaseClockFeed:
         self._view = view
         self._applied_index = -1
         self._moved_s = 0.0
-        # The end and the duration of the last slow commits.
+        # The end time and the duration of each of the last slow commits.
         self._slow: deque[tuple[float, float]] = deque(maxlen=USUAL_COUNT)
         self._term: int | None = None
         self._commit_index = 0
-        # When the leader last committed: then it had a majority.
+        # When the leader last committed an entry, which proves that it had a majority.
         self._committed_s = 0.0
 
     async def run(self) -> None:
@@ -95,7 +95,7 @@ class LeaseClockFeed:
         self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
 
     def _note_commit(self, now_s: float) -> None:
-        """Tell the clock how long a write takes: the commit before it, and its own."""
+        """Update the clock's write time: a write waits for up to two commits."""
         slow, took_s = self._slow, now_s - self._moved_s
         if COMMITS_S <= took_s <= SLOWEST_COMMIT_S:
             slow.append((now_s, took_s))

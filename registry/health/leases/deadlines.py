@@ -1,23 +1,23 @@
-"""Items by the time at which they must be examined.
+"""A priority queue of items, ordered by when each must next be examined.
 
-The heap holds for each item a time before which it certainly does not end. A renewal
-does not touch the heap. When that time comes, the owner looks up the true deadline, and
-the item is due or goes back. So renewals cost nothing, and each lease is examined about
-once per lease time.
+For each item, the heap holds a time before which the item certainly does not expire. A
+renewal does not touch the heap. When that time comes, the owner looks up the true
+deadline, and either expires the item or puts it back. So renewals cost nothing here,
+and each lease is examined about once per TTL.
 """
 
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
 
-# Outdated entries of the heap are removed once they outnumber the others by this.
+# The heap is compacted once its outdated entries outnumber the live ones by this many.
 SPARE_ENTRIES = 1_000
 
 
 class Deadlines[T: Hashable]:
-    """Invariant: an item of ``_times`` is in the heap at that time.
+    """Invariant: each item of ``_times`` is in the heap with that time.
 
-    Other entries of the heap are outdated and skipped. There are never many more of
-    them than items.
+    All other heap entries are outdated, and are skipped. They never outnumber the items
+    by much.
     """
 
     __slots__ = ("_count", "_heap", "_times")
@@ -39,7 +39,7 @@ class Deadlines[T: Hashable]:
         return len(self._heap)
 
     def put(self, item: T, at_s: float) -> None:
-        """Examine an item at this time, and no longer at the time given before."""
+        """Schedule an item for this time, replacing its earlier schedule."""
         if self._times.get(item) == at_s:
             return
         self._times[item] = at_s
@@ -49,7 +49,7 @@ class Deadlines[T: Hashable]:
             self._remove_outdated()
 
     def _remove_outdated(self) -> None:
-        """Keep a service that registers again all day from filling the heap."""
+        """Compact the heap, which constant re-registration would otherwise fill."""
         get = self._times.get
         self._heap = [entry for entry in self._heap if get(entry[2]) == entry[0]]
         heapify(self._heap)

@@ -1,13 +1,13 @@
 """Ends leases on the leader when their time is over, unless they were renewed.
 
-Time is lease time (`clock.py`), from the moment at which this replica applied
-the last renewal (`apply_times.py`). An Expire names the renewal that the leader saw,
-and a newer one in the log voids it. If a command cannot be proposed now, the lease
-is examined again later: nothing is remembered but the deadlines.
+Time is lease time (`clock.py`), counted from when this replica applied the last renewal
+(`apply_times.py`). An Expire command names the renewal that the leader saw, so a newer
+renewal in the log voids the command. If a command cannot be proposed now, the lease is
+examined again later. The only state kept here is the deadlines.
 
-Named checks and the leases of syncs time out in the same way. The leader also
-ends drains at their time limit, and lets the catalog forget ended registrations after a
-day. For many leases that end together see ``MassExpiry``.
+Named checks and the leases of syncs time out in the same way. The leader also ends
+drains at their time limit, and makes the catalog forget ended registrations after a
+day. If many leases are about to end together, see ``MassExpiry``.
 """
 
 import asyncio
@@ -51,9 +51,9 @@ from registry.state.catalog.records import POSITION_BITS, Lease
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote
 
-# The leases that are examined together, at one moment: two or three milliseconds.
+# How many leases are examined without yielding. That takes two or three milliseconds.
 MAX_DUE = 500
-# The leases in one Expire, and the drains to end between two looks at the leases.
+# The maximum number of leases in one Expire, and of drains ended in one round.
 MAX_ITEMS = 200
 LONGEST_SLEEP_S = 0.05
 RETRY_S = 0.25
@@ -63,11 +63,11 @@ DEADLINE_S = 1.0
 FORGET_EACH_S = 60.0
 MAX_IN_FLIGHT = 16
 
-# How often the leader looks for a mass expiry, and at the leases of syncs.
+# How often the leader re-examines a mass expiry, and the leases of syncs.
 CHECK_EACH_S = 1.0
 
-# A proof of life waits for at most WAIT_SHARE of its lease's time, and not at all once
-# WAITS_UNTIL_SHARE of that time has passed.
+# A heartbeat is delayed for batching by at most WAIT_SHARE of its lease's TTL, and not
+# at all once WAITS_UNTIL_SHARE of the TTL has passed.
 WAIT_SHARE, WAITS_UNTIL_SHARE = 0.05, 0.75
 # The largest expected difference between the wall clocks of two replicas.
 MAX_SKEW_S = 0.5
@@ -76,15 +76,16 @@ log = structlog.get_logger()
 
 
 class MassExpiry:
-    """Suspects the network when many leases are about to end together.
+    """Holds back expiry when many leases are about to end together.
 
-    That is the case if more than half of all leases that depend on heartbeats alone,
-    and at least five, have a third of their time left or less. A broken network is
-    likelier then than so many dead services, and each of these leases is held back for
-    one more lease time. The hold ends when most heartbeats are back. The remaining
-    leases then get the time for one more heartbeat, as not all of them arrive at once.
+    A mass expiry means that more than half of the leases that depend only on
+    heartbeats, and at least five, have a third of their TTL or less left. A network
+    failure is then more likely than that many dead services, so each of these leases is
+    held for one more TTL. The hold ends when most heartbeats are back. The remaining
+    leases then get time for one more heartbeat, as heartbeats do not all return at
+    once.
 
-    An object belongs to one leadership.
+    An object lives for one term of this replica's leadership.
     """
 
     def __init__(
@@ -170,11 +171,11 @@ class LeaseExpiry(Listener):
         self._lease_clock = lease_clock
         self._apply_times = apply_times
         self._settings = settings
-        # Instances that changed since the last look; None while this replica does not
-        # lead.
+        # The instances that changed since the last round. None unless this replica
+        # leads.
         self._changed: dict[InstanceKey, None] | None = None
-        # Not a WorkQueue: deadlines decide what comes next, and while all commands are
-        # in flight no more is taken from them.
+        # Limits the commands in flight. A WorkQueue would not fit: the deadlines decide
+        # what comes next, and no more are taken while the limit is reached.
         self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
         # Returns True if a due lease must wait for its health checks.
         self.awaits_checks: Callable[[Lease], bool] = lambda _: False
@@ -191,14 +192,14 @@ class LeaseExpiry(Listener):
         self._ids: dict[InstanceKey, tuple[ServiceId, ...]] = {}
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the catalog again."""
+        """Do nothing: only followers get snapshots, and a new leader rereads all."""
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         if self._changed is not None:
             self._changed.update(dict.fromkeys(keys))
 
     def problems(self) -> tuple[str, ...]:
-        """Return the reasons for `/health` to report."""
+        """Return the problems that `/health` should report."""
         return (EVICTIONS_HELD,) if self._leases.is_holding else ()
 
     def counters(self) -> dict[str, float]:
@@ -212,7 +213,7 @@ class LeaseExpiry(Listener):
         }
 
     def spare_s(self, lease: Lease) -> float:
-        """Return how long a proof of life can safely wait; on any replica."""
+        """Return how long a heartbeat can safely be delayed. Works on any replica."""
         registration, now_s = lease.registration, self._clock.now_s()
         steady_s = self._lease_clock.steady_s(now_s)
         if not steady_s:  # The proof may be refused.
@@ -231,8 +232,9 @@ class LeaseExpiry(Listener):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
             if age_s + self._lease_clock.max_owed_s >= steady_s:
-                # A restart or a break came in between, so the leader may have counted
-                # more. Only the wall clock can tell, unless it is plainly wrong.
+                # This replica restarted or its lease clock stopped since the renewal,
+                # so the leader may have counted more time. Rely on the wall clock,
+                # unless it is clearly wrong.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
                 if is_wrong or countdown.position != lease.renewed_at:
                     return 0.0
@@ -283,7 +285,8 @@ class LeaseExpiry(Listener):
             slot = slot_of(key)
             ids = () if slot is None else slot.ids
             former = entered.pop(key, None)
-            if former is not None:  # The queue forgets those that are gone.
+            # Enter the ids that are gone, too, so that the queue forgets them.
+            if former is not None:
                 service_ids += [other for other in former if other not in ids]
             if ids:
                 entered[key] = ids
@@ -314,7 +317,7 @@ class LeaseExpiry(Listener):
         return min(LONGEST_SLEEP_S, max(0.001, left_s))
 
     async def _end_due(self, group: asyncio.TaskGroup) -> bool:
-        """End what is due; False if there may be more."""
+        """End the leases and drains that are due. Return False if more may be due."""
         now_s = self._now_s()
         due = self._leases.take_due(now_s, MAX_DUE)
         if await self._mass_expiry.begins_with(due):
@@ -334,7 +337,7 @@ class LeaseExpiry(Listener):
     ) -> None:
         await self._room.acquire()
         task = group.create_task(work())
-        # A callback releases it, as a task that is cancelled early never runs.
+        # Release in a callback, because a task that is cancelled early never runs.
         task.add_done_callback(lambda _: self._room.release())
 
     async def _expire(self, service_ids: list[ServiceId]) -> None:
@@ -388,7 +391,7 @@ class LeaseExpiry(Listener):
         self._leases.enter(service_id, self._now_s())
 
     def _was_over(self, item: Expiry | CheckExpiry) -> bool:
-        """Tell if the lease or check was over before, so that it is removed now."""
+        """True if the lease or check had already expired, and is now removed."""
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
@@ -423,7 +426,10 @@ class LeaseExpiry(Listener):
                         self._observer.observe_evictions("lease_expired", ended)
 
     def _end_of_sync(self, name: str) -> EndSync | None:
-        """End the copies with the lease, and the record a day later."""
+        """Return the command that a sync is due for, if any.
+
+        Its copies end with its lease, and its record ends a day later.
+        """
         syncs = self._catalog.syncs
         if (record := syncs.records.get(name)) is None:
             return None

@@ -3,13 +3,13 @@
     sound --a third of its time left--> at risk --no time left--> due --> ended
       ^------------- renewed ---------------'         `-- held back (mass expiry)
 
-Only leases that depend on heartbeats alone are ever at risk or held back. The others
-have their checks and second opinions. The instances of a load test are left out, too:
-they would outnumber the real ones, and end together when the test is killed. A lease is
-examined only when its state could change.
+Only leases that depend on heartbeats alone are ever at risk or held back. The other
+leases are protected by their checks and by second opinions. The instances of a load
+test are left out, too: they would outnumber the real ones, and end together when the
+test is killed. A lease is examined only when its state could change.
 
 Named checks have countdowns, too: the TTL of a report counts as a lease that depends on
-heartbeats. The queue holds only the countdown of a registration that ends first.
+heartbeats. For each registration, the queue holds only the countdown that ends first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -24,12 +24,12 @@ from registry.state.catalog.views import Catalog
 
 # A lease is at risk if this share of its time is left, or less.
 AT_RISK_SHARE = 1 / 3
-# Fewer leases at risk are never a mass expiry.
+# A mass expiry needs at least this many leases at risk.
 LEAST_AT_RISK = 5
 
 
 class Countdown(NamedTuple):
-    """The running time-out of a registration's lease, or of a named check."""
+    """The running timeout of a registration's lease, or of a named check."""
 
     # The position at which the countdown began.
     position: int
@@ -41,7 +41,7 @@ class Countdown(NamedTuple):
 
 
 class ExpiryQueue:
-    """All leases that can end. Belongs to one leadership."""
+    """Schedules all leases that can end, for one term of this replica's leadership."""
 
     def __init__(
         self, catalog: Catalog, apply_times: ApplyTimes, settings: CheckSettings
@@ -52,20 +52,22 @@ class ExpiryQueue:
         self._deadlines: Deadlines[ServiceId] = Deadlines()
         self._heartbeat_only: set[ServiceId] = set()
         self._at_risk: dict[ServiceId, None] = {}
-        # True during a mass expiry: due leases get one more lease time.
+        # True during a mass expiry. Due leases then get one more TTL.
         self.is_holding = False
 
     def __len__(self) -> int:
         return len(self._deadlines)
 
     def enter(self, service_id: ServiceId, now_s: float) -> None:
-        """Enter a lease that is new, changed or gone."""
+        """Update the queue for a lease that is new, changed or gone."""
         if self._examine(service_id, now_s):
             self._deadlines.put(service_id, now_s)
 
     def enter_all(self, service_ids: list[ServiceId], now_s: float) -> None:
-        """Do ``enter`` for each. Nearly all are sound and depend on heartbeats alone:
-        those take a shorter way, with one look-up of the time for each log entry.
+        """Call ``enter`` for each id, with a fast path for the common case.
+
+        Nearly all leases are not at risk, and depend only on heartbeats. For those, the
+        apply time is looked up only once per log entry.
         """
         lease_of, at_risk = self._catalog.lease, self._at_risk
         index, applied_s = -1, 0.0
@@ -97,11 +99,11 @@ class ExpiryQueue:
         return self.still_due(self._deadlines.pop_due(now_s, max_leases), now_s)
 
     def still_due(self, service_ids: list[ServiceId], now_s: float) -> list[ServiceId]:
-        """Return the leases that are still due. The others are in the queue again."""
+        """Return the leases that are still due, and put the others back."""
         return [item for item in service_ids if self._examine(item, now_s)]
 
     def lasts_s(self, lease: Lease) -> float | None:
-        """Return how long a lease lasts without a proof of life; None: for ever."""
+        """Return how long a lease lasts without a renewal, or None if forever."""
         if lease.expired:
             return self._settings.deregister_after_s or None
         return lease_s(lease.registration, self._settings) or None
@@ -121,7 +123,7 @@ class ExpiryQueue:
         registration = lease.registration
         has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
-        # Heartbeats may be all that an instance with a lenient check has.
+        # An instance with a lenient check may depend on heartbeats alone.
         may_be_held = not lease.expired and (
             not has_check or registration.has_lenient_check
         )
@@ -147,22 +149,21 @@ class ExpiryQueue:
         return list(self._at_risk)
 
     def is_mass_expiry(self) -> bool:
-        """Tell if so many leases are at risk that the network must be suspected.
+        """True if so many leases are at risk that a network failure is likely.
 
-        That is more than half of those that depend on heartbeats alone.
+        That means more than half of the leases that depend only on heartbeats.
         """
         at_risk = len(self._at_risk)
         return at_risk >= LEAST_AT_RISK and 2 * at_risk > len(self._heartbeat_only)
 
     def refresh(self, service_id: ServiceId, now_s: float) -> None:
-        """Examine if a lease is still at risk. A due lease keeps its place."""
+        """Update whether a lease is at risk. A due lease stays in the queue."""
         self._examine(service_id, now_s)
 
     def extend(self, service_id: ServiceId, now_s: float) -> None:
-        """Give a lease that was held back a third of its time: enough for one
-        heartbeat.
+        """Give a held lease a third of its TTL, which is enough for one heartbeat.
 
-        In all it is held back for one lease time at most.
+        In total, a lease is held for at most one TTL.
         """
         lease = self._catalog.lease(service_id)
         countdown = None if lease is None else self.countdown(lease)

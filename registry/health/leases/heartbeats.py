@@ -1,17 +1,19 @@
-"""Puts proofs of life into the log, many of them in one entry.
+"""Batches proofs of life, so that many of them share one log entry.
 
-An entry costs about the same whatever it holds, so proofs wait for each other:
-heartbeats, reports of checks that change nothing, and the leader's renewals after
+A log entry costs about the same whatever it holds. So three kinds of proof are batched:
+heartbeats, check reports that change nothing, and the leader's renewals after passed
 checks. The batch is proposed when its most urgent proof is due (`batch_delay.py`), or
-ahead of any other command of this replica. Each proof is answered after its commit.
+just before any other command of this replica. Each caller gets its response after the
+commit.
 
-A heartbeat with the short wait leaves 20 ms after the first heartbeat that waits, or
-when as many ids are there as can be expected. Expected are the ids that were just
-answered, since busy clients may ask again at once, and at least eight. But a client
-that sends in a row does not wait at all while it is the only one with the short wait.
+A heartbeat with the short wait is proposed 20 ms after the batch's first heartbeat, or
+as soon as the batch has the expected number of ids. That number is at least eight, and
+is based on how many ids were just answered, since busy clients may send again at once.
+A client that sends heartbeats back to back does not wait at all while it is the only
+one with the short wait.
 
-Not a WorkQueue: each caller waits for an answer, and the answers decide how long to
-gather.
+This does not use a WorkQueue, because each caller waits for a result, and the results
+decide how long the next batch gathers.
 """
 
 import asyncio
@@ -43,25 +45,27 @@ ENOUGH_IDS = 8
 ENOUGH_SHARE = 0.9
 # The ids in one command, which is applied in well under a millisecond.
 MAX_IDS, MAX_CHECKED_IDS = 128, 200
-# A batch of reports is full at either limit. An entry has room for one report more.
+# A batch of reports is full at either limit. A log entry has room for the report that
+# crosses the byte limit.
 MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
 # A long wait takes at most this share of the time until the request's deadline.
 DEADLINE_SHARE = 0.1
-# How long to wait beyond the deadline. The consensus answers before that, and knows
-# more about the outcome.
+# How long to wait beyond the deadline. The consensus layer normally fails the proposal
+# before that, with a more precise error.
 GRACE_S = 0.08
-# The most heartbeats that may wait for an answer. More are refused as overloaded.
+# The maximum number of heartbeats that wait for a result. Further ones are refused as
+# overloaded.
 MAX_WAITING = 16_384
 COUNT_REPLICAS_EACH_S = 1.0
 
 # The log index, and the outcome of each id of a Renew.
 Renewed = tuple[int, Mapping[ServiceId, Code]]
-# The log index, and the codes of the reports that failed, by their places.
+# The log index, and the codes of the failed reports by their position in the batch.
 Reported = tuple[int, dict[int, Code | None]]
 
 
 class _Gathering:
-    """The proofs for one entry, and their answers. Several callers may share an id."""
+    """One batch of proofs, and the futures for its results. Callers may share an id."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.ids: dict[ServiceId, None] = {}
@@ -74,11 +78,12 @@ class _Gathering:
         self.reports: list[bytes] = []
         self.report_bytes = 0
         self.reported: Shared[Reported] | None = None
-        # The proofs with a long wait: their senders and arrivals, and their instances.
+        # For the proofs with a long wait: their senders and arrival times, and their
+        # instances.
         self.held: list[tuple[Sender, float]] = []
         self.held_keys: set[InstanceKey] = set()
         self.due_s = inf
-        # The latest deadline of all, and the earliest of the held proofs.
+        # The latest deadline of all proofs, and the earliest deadline of the held ones.
         self.latest_s = 0.0
         self.earliest_s = inf
 
@@ -96,7 +101,7 @@ class HeartbeatBatcher(Listener):
     def __init__(
         self, context: ReplicaContext, spare_s: Callable[[Lease], float] = lambda _: 0.0
     ) -> None:
-        """``spare_s`` tells how long the renewal of a running lease can safely wait."""
+        """``spare_s`` returns how long a lease's renewal can safely be delayed."""
         self._loop = asyncio.get_running_loop()
         self._context = context
         self._now_s = context.clock.now_s
@@ -121,13 +126,14 @@ class HeartbeatBatcher(Listener):
         context.listen(self)
 
     def is_holding(self) -> bool:
-        """True while a proof has the long wait, which only a working replica grants."""
+        """True while a proof has the long wait, implying that this replica works."""
         return bool(self._gathering.held)
 
     def wait_s(self, service_id: ServiceId, sender: Sender, deadline_s: float) -> float:
-        """Return how long a proof may wait. Call ``sender.answered`` at its end."""
+        """Return how long a proof may wait. Call ``sender.answered`` afterwards."""
         now_s = self._now_s()
-        if now_s >= self._count_replicas_s:  # Not for each proof: the view is costly.
+        # Refresh only periodically, because building the view is costly.
+        if now_s >= self._count_replicas_s:
             self._count_replicas_s = now_s + COUNT_REPLICAS_EACH_S
             self._batch_delay.replicas = max(1, len(self._context.view().voters))
         wait_s = self._batch_delay.arrived(sender, service_id, now_s)
@@ -186,7 +192,7 @@ class HeartbeatBatcher(Listener):
     def report(
         self, command: ReportCheck, *, deadline_s: float, wait_s: float, sender: Sender
     ) -> tuple[asyncio.Future[Reported], int]:
-        """Hold a report that changes nothing. Also return its place in the result."""
+        """Batch a report that changes nothing. Return the future and its position."""
         gathering, encoded = self._gathering, encode(command)
         if gathering.reported is None:
             gathering.reported = Shared(loop=self._loop)
@@ -211,12 +217,13 @@ class HeartbeatBatcher(Listener):
         return gathering.checked
 
     def stop_waiting(self) -> None:
-        """Send each proof at once from now on, as this replica stops."""
+        """Stop delaying proofs, because this replica is shutting down."""
         self._is_stopping = True
         self.flush()
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        # After another replica's write, a held proof may change something after all.
+        # Another replica's write has changed the instance, so its held proof may no
+        # longer be a no-op. Send it now.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)
@@ -261,10 +268,11 @@ class HeartbeatBatcher(Listener):
             self._send_by(-inf)
 
     def flush(self) -> bool:
-        """Propose what is gathered, in the next turn.
+        """Propose the current batch in the next turn of the event loop.
 
-        Returns True until then if some proofs were held. Another command must let them
-        go first, or an old pass could undo a failure or reach a new registration.
+        Returns True while held proofs are still waiting for that turn. Any other
+        command must let them go first. Otherwise an old passing report could undo a
+        later failure, or apply to a new registration.
         """
         if self._timer is not None:
             self._timer.cancel()
@@ -302,7 +310,7 @@ class HeartbeatBatcher(Listener):
         except RegistryError as error:
             answer.fail(error)
         except Exception:
-            # Callers get an answer at once, whatever the error is.
+            # Fail the callers' future at once, whatever the error is.
             answer.fail(InternalRefusal("the renewal failed"))
             raise
 

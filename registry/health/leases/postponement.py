@@ -1,9 +1,9 @@
 """Stops lease time while a voter or a read replica is overloaded, but not for long.
 
-An overloaded replica may not take its clients' renewals, so that time must not count
-against them (I4). But dead instances stay listed meanwhile, and one throttled follower
-or one noisy client must not hide an outage. So the stops are limited. Each replica
-decides for its own clock, from what the others report each second.
+An overloaded replica may be unable to accept its clients' renewals, so that time must
+not count against them (I4). But dead instances stay listed meanwhile, and one throttled
+follower or one noisy client must not hide an outage. So the stops are limited. Each
+replica decides for its own clock, from what the others report each second.
 """
 
 from collections import deque
@@ -26,7 +26,7 @@ class Postponement:
         self.total_s = 0.0
 
     def _is_wanted(self, view: ClusterView) -> bool:
-        """True if a replica is overloaded. A silent peer has no condition."""
+        """True if any replica reports that it is overloaded. Silent peers do not."""
         return any(
             self._own.is_present
             if one.node_id == view.node_id

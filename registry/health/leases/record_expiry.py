@@ -1,4 +1,4 @@
-"""The leader's duty to end the catalog's records whose retention is over.
+"""A leader task that deletes catalog records whose retention period is over.
 
 It writes only if there is such a record, so healthy services cost nothing.
 """
@@ -18,7 +18,7 @@ EACH_S = 10.0
 
 
 class RecordExpiry:
-    """``now_s`` returns the lease time."""
+    """Deletes old records on the leader. ``now_s`` returns the lease time."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class RecordExpiry:
         self._now_s = now_s
 
     async def run(self) -> None:
-        """Look for such records until cancelled."""
+        """Delete old records periodically, until cancelled."""
         while True:
             await asyncio.sleep(EACH_S)
             with suppress(RegistryError):  # The next round finds the same records.

@@ -1,7 +1,7 @@
-"""The leader's duty to end records of the past early, when they outgrow the memory.
+"""A leader task that deletes historical records early if they use too much memory.
 
-The kind that takes the most memory loses its oldest records. So a client's churn
-first costs the records that it has left behind itself.
+The kind of record that uses the most memory loses its oldest records. So when a client
+causes churn, the records that it produced itself are deleted first.
 """
 
 import asyncio
@@ -15,12 +15,12 @@ from registry.state.catalog import past
 from registry.state.catalog.commands import Trim
 from registry.state.catalog.rules import SchemaOf
 
-# Churn adds some megabytes in this time.
+# Churn adds only a few megabytes between two rounds.
 EACH_S = 0.5
 
 
 async def trim_past(context: ReplicaContext) -> None:
-    """Keep the past within its room until cancelled."""
+    """Keep historical records within their memory budget, until cancelled."""
     while True:
         await asyncio.sleep(EACH_S)
         with suppress(RegistryError):  # The next round tries again.
@@ -39,6 +39,6 @@ def _next_trim(context: ReplicaContext) -> Trim | None:
         return None
     kind = max(sizes, key=sizes.__getitem__)
     count = past.count_of(catalog, kind)
-    # At most a tenth, as another kind may be the largest then.
+    # Trim at most a tenth at a time, since another kind may then be the largest.
     keep = count - ceil(count * min(0.1, excess_bytes / sizes[kind]))
     return Trim(records=kind, keep=keep, at_ms=context.clock.wall_ms())

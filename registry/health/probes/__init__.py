@@ -1,4 +1,4 @@
-"""The kinds of health checks: one file each, and a row in this table."""
+"""The kinds of health checks. Each kind has a module, and an entry in ``PROBES``."""
 
 from registry.health.probes.grpc import GrpcProbe
 from registry.health.probes.http import HttpProbe

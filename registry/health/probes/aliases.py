@@ -1,23 +1,24 @@
-"""Chooses the name by which an HTTP check calls its host. No I/O.
+"""Chooses the host name that an HTTP check sends: its alias, or its address.
 
 Consul's agent runs beside the service, so its checks say localhost, and many servers
 accept only that name. Others accept only their address. So a probe that fails under one
-name is made again under the other, within the same time-out.
+name is made again under the other, within the same timeout.
 
-The alias comes first. A request that cannot always be repeated begins with the address,
-since a check that passes by the address must not fail because of its alias.
+The alias is tried first. But a request that is not safe to repeat tries the address
+first, because it may get no second try, and an alias must not break a check that passes
+by address.
 """
 
 from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
 from registry.support.bounded_map import BoundedMap
 
-# A server that wants the second name is asked by that first for so long. Django, for
-# one, mails its administrators about each request with a wrong Host.
+# If a server accepts only the second name, that name is tried first for this long.
+# Django, for example, mails its administrators about each request with a wrong Host.
 REMEMBERED_S = 600.0
 MAX_REMEMBERED = 10_000
 
-# How servers refuse a name without acting on the request.
+# The statuses with which servers refuse a host name without acting on the request.
 _REFUSALS = frozenset({400, 403, 404, 421})
 _OF_TLS = (ProbeFailure.CERTIFICATE, ProbeFailure.HANDSHAKE)
 _NOT_CONNECTED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE)
@@ -27,7 +28,7 @@ class Aliases:
     """Remembers the checks that have passed only under their second name."""
 
     def __init__(self) -> None:
-        # The oldest comes first.
+        # Until when each check tries its second name first. Oldest entry first.
         self._until_s = BoundedMap[tuple[str, int, str], float](MAX_REMEMBERED)
 
     def in_order(self, target: ProbeTarget, now_s: float) -> tuple[str, ...]:
@@ -59,7 +60,7 @@ def may_try_again(
 
 
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
-    """Return the result that says more about the service than about its name."""
+    """Return the result that is less likely to be a mere refusal of the name."""
     if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second
     is_only_refused = (

@@ -1,8 +1,8 @@
-"""Reads the beginning of a failed answer's body, as text for people.
+"""Reads the beginning of a failed check's response body, as text for display.
 
-A check can be aimed at any private page, and whoever may read the catalog sees the
-text. So it is read only from the address that registered the check, or from networks
-that the operator lists.
+A check can be aimed at any private page, and every client that may read the catalog
+sees the text. So a body is read only from the address that registered the check, or
+from networks that the operator lists.
 """
 
 import asyncio
@@ -19,15 +19,17 @@ from registry.state.catalog.limits import MAX_BODY_LENGTH
 from registry.support.names.addresses import canonical_host
 from registry.wire.fields import remark
 
-# The status is the result, so it waits only so long for a slow body.
+# The longest wait for a slow body. The status alone decides the result.
 MAX_WAIT_S = 0.25
-# No waiting so shortly before the time-out, which would replace the result.
+# Stop waiting at least this long before the probe's timeout, which would replace the
+# result.
 MARGIN_S = 0.05
-# A body with a larger share of bytes that are no text is taken for binary.
+# A body with a larger share of unprintable characters is treated as binary.
 MAX_UNREADABLE_SHARE = 0.1
 
 _CHARSET = re.compile(r';\s*charset\s*=\s*"?([\w-]+)', re.IGNORECASE)
-# Any other is read as UTF-8. Python has codecs that a peer should not choose.
+# Any other charset is read as UTF-8. Python has codecs that a peer should not be able
+# to choose.
 _CHARSETS = {
     "iso-8859-1": "cp1252",
     "latin1": "cp1252",
@@ -36,17 +38,17 @@ _CHARSETS = {
     "utf-16le": "utf-16-le",
     "utf-16be": "utf-16-be",
 }
-# Lets zlib take both its own header and that of gzip.
+# Makes zlib accept both zlib and gzip headers.
 _ANY_HEADER = zlib.MAX_WBITS | 32
 
 
 def may_keep(peer: str, origin: str, networks: tuple[Network, ...]) -> bool:
-    """Tell if a body may be kept that came from the address ``peer``."""
+    """True if a body that came from the address ``peer`` may be stored."""
     return canonical_host(peer) == canonical_host(origin) or is_in(peer, networks)
 
 
 async def beginning(answer: Answer, connection: Connection, *, left_s: float) -> str:
-    """Return what arrives of the body soon; ``left_s`` is the rest of the time-out."""
+    """Return the start of the body. ``left_s`` is the time until the timeout."""
     wait_s = min(MAX_WAIT_S, (left_s - MARGIN_S) / 4)
     await read(answer, connection, within_s=wait_s, enough_bytes=MAX_READ_BYTES)
     data = _unpacked(answer.beginning, answer.header(b"content-encoding").lower())
@@ -61,7 +63,7 @@ async def read(
     within_s: float,
     enough_bytes: float = math.inf,
 ) -> None:
-    """Read as much of a body as the time and the limits of an answer allow."""
+    """Read as much of a body as the time and the response size limits allow."""
     with suppress(TimeoutError):
         async with asyncio.timeout(within_s):
             while not answer.is_over and answer.body_bytes < enough_bytes:
@@ -78,10 +80,10 @@ def _unpacked(data: bytes, encoding: str) -> bytes:
 
 
 def _as_text(data: bytes, charset: str) -> str:
-    """Return one printable line; '' for what is no text."""
+    """Return the data as one printable line, or '' if it is not text."""
     decoder = codecs.getincrementaldecoder(_CHARSETS.get(charset.lower(), "utf-8-sig"))
     try:
-        # It holds back a character that was cut in two.
+        # The incremental decoder drops a character that was cut in two.
         text = " ".join(decoder("replace").decode(data).split())
     except UnicodeError:  # UTF-16 without a byte order mark.
         return ""

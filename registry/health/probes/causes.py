@@ -49,17 +49,18 @@ _BY_ERRNO = {
     errno.EACCES: "not permitted to connect",
     errno.EPERM: "not permitted to connect",
 }
-# Event loops and libraries also raise these without a number.
+# Event loops and libraries also raise these without an errno.
 _BROKEN = (BrokenPipeError, ConnectionAbortedError, ConnectionResetError)
 _UNREACHABLE = frozenset({REFUSED, NO_ROUTE, RESET})
-# They say nothing about the target.
+# The registry's own failures, which say nothing about the target.
 _OURS = frozenset({NO_DESCRIPTOR, NO_MEMORY, NO_PORT, NOT_HERE})
 
 
 class ProbeFailure(Enum):
-    """How a probe failed, with the pattern of its words. The first that fits counts.
+    """The kinds of probe failure, each with a regex for its cause text.
 
-    The patterns also fit the words of the operating system, which a probe may pass on.
+    The first match wins. The patterns also match the operating system's error messages,
+    which a probe may pass on.
     """
 
     CERTIFICATE = "certificate"
@@ -73,18 +74,18 @@ class ProbeFailure(Enum):
     HANDSHAKE = HANDSHAKE_FAILED
     # The port may speak another protocol than the probe.
     NOT_UNDERSTOOD = f"{RESET}|{CLOSED_UNANSWERED}|{NOT_HTTP}"
-    # The answer had the wrong status.
+    # The response had the wrong status.
     STATUS = r"(^|: )[1-5]\d\d($| \()"
     OTHER = ""
 
 
 def failure_in(output: str) -> ProbeFailure:
-    """Return the kind of a failed probe's output, as any version has stored it."""
+    """Classify a failed probe's output, which any version may have stored."""
     return next(one for one in ProbeFailure if re.search(one.value, output))
 
 
 class NotReached(OSError):
-    """There is no connection, for a reason that is already in words."""
+    """Connecting failed. ``cause`` is the text for the probe's result."""
 
     def __init__(self, cause: str) -> None:
         super().__init__(cause)
@@ -92,7 +93,7 @@ class NotReached(OSError):
 
 
 def failed(words: str) -> ProbeResult:
-    """Return a failure that is none of the connection."""
+    """Return a failed result that does not mark the target as unreachable."""
     text = visible(words)
     return ProbeResult(
         passed=False,
@@ -109,7 +110,10 @@ def timed_out(timeout_s: float) -> ProbeResult:
 def after_redirect(
     failure: ProbeResult, scheme: str, port: int | None, *, is_same_host: bool
 ) -> ProbeResult:
-    """Add where a redirect led. Another host stays unnamed: the target has sent it."""
+    """Add the redirect's destination to a failure's cause.
+
+    Another host is not named, because a cause never quotes what the target sent.
+    """
     place = f"{scheme} at port {port}{'' if is_same_host else ' of another host'}"
     cause = f"{REDIRECTED} {place}: {failure.cause}"
     return replace(failure, cause=cause[:MAX_CAUSE_CHARS])
@@ -134,10 +138,10 @@ def failure_of(error: Exception) -> ProbeResult:
 
 
 def most_telling(causes: list[str]) -> str:
-    """Choose among the causes for which the addresses of one name have failed."""
-    # A failure of our own comes first, since it leaves open if the target would answer.
-    # "No route" comes last: a family without a route says less than the failure of the
-    # other.
+    """Return the most informative cause among a host name's failed addresses."""
+    # The registry's own failure comes first, since it leaves open whether the target
+    # would respond. "No route" comes last: a missing route for IPv4 or IPv6 says less
+    # than the failure of the other address family.
     return min(causes, key=lambda words: (words not in _OURS, words == NO_ROUTE))
 
 

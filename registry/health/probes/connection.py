@@ -3,7 +3,7 @@
 The event loop makes the TCP connection, which is cheaper than a socket of our own. TLS
 is done here, since the event loops allocate 256 KiB for each of their TLS connections.
 
-Thousands of probes may fail each second. So errors are stored as words: an exception
+Thousands of probes may fail each second. So errors are stored as strings: an exception
 would form a reference cycle with its frames.
 """
 
@@ -22,7 +22,7 @@ from registry.health.probes.tls import bad_certificate
 
 # The most that one read returns.
 SLICE_BYTES = 16 * 1024
-# The handshakes of one prober that keep their state (45 kB each) while they wait.
+# How many pending TLS handshakes of one prober keep their state (45 kB each).
 MAX_HANDSHAKES = 1024
 # The head start of each address of a name (RFC 8305).
 NEXT_ADDRESS_AFTER_S = 0.25
@@ -37,7 +37,7 @@ class Connection(asyncio.Protocol):
 
     transport: asyncio.Transport
     is_closed = False
-    # Why it broke; empty after an orderly end.
+    # Why the connection broke. Empty after an orderly close.
     failure = ""
     # An idle connection closes if anything arrives.
     is_idle = False
@@ -82,10 +82,11 @@ class Connection(asyncio.Protocol):
     ) -> None:
         """Begin TLS, or close the connection and raise NotReached.
 
-        ``if_closed`` replaces the cause for a peer that ends the connection.
+        ``if_closed`` is the cause to report if the peer closes the connection.
 
-        If too many handshakes wait, the oldest one gives up its state, but waits on.
-        So a peer that hangs still times out. If it answers, the failure is ours.
+        If too many handshakes are pending, the oldest one drops its TLS state but keeps
+        waiting. So a peer that hangs still times out. If the peer does respond, the
+        probe is inconclusive.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         if len(under_way) >= MAX_HANDSHAKES:
@@ -122,7 +123,7 @@ class Connection(asyncio.Protocol):
         while True:
             try:
                 if self._incoming.pending:
-                    return self._tls.read(SLICE_BYTES)  # No record is longer.
+                    return self._tls.read(SLICE_BYTES)  # No TLS record is longer.
             except ssl.SSLWantReadError:
                 self._send(self._outgoing.read())
             except ssl.SSLZeroReturnError:
@@ -135,7 +136,7 @@ class Connection(asyncio.Protocol):
             self._incoming.write(data)
 
     def close(self) -> None:
-        """Say goodbye, without waiting for the peer to say it, too."""
+        """Close the connection. Send TLS close_notify, but do not await the peer's."""
         if self.is_closed:
             return
         self.is_closed = True
@@ -236,7 +237,10 @@ async def connect_to_any(addresses: Sequence[str], port: int) -> Connection:
 
 
 def _has_route(address: str, port: int) -> bool:
-    """Tell a lack of local ports from a lack of a local address. It sends nothing."""
+    """True if the address is routable, so that a bind error means no free port.
+
+    It sends no packet.
+    """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as trial:
         return trial.connect_ex((address, port)) == 0

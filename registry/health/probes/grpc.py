@@ -1,14 +1,14 @@
 """grpc: asks `grpc.health.v1.Health/Check` for a service. SERVING passes.
 
-The library (the extra [grpc]) is imported with the first probe. It gets one address
-that is resolved, allowed, and has just accepted a connection. So its own resolver,
-proxies and retries are not used, and its vague "unavailable" only means that the target
-is no gRPC server. Each probe has its own channel.
+The library (the extra [grpc]) is imported with the first probe. It is given one address
+that we have already resolved, checked against the network rules, and connected to. So
+its own resolver, proxies and retries are not used, and its vague "unavailable" only
+means that the target is no gRPC server. Each probe has its own channel.
 
 With TLS, that first connection makes a handshake with the same settings and causes as
-other checks, and the library is told to trust exactly the certificate that it showed.
-The library cannot skip verification. If a check asks for that, the issuer does not
-matter, but the certificate must still have the right name and dates.
+other checks, and the library is told to trust exactly the certificate that the server
+presented. The library cannot skip verification. If a check asks for that, the issuer
+does not matter, but the certificate must still have the right name and dates.
 """
 
 import asyncio
@@ -48,7 +48,7 @@ _WORDS = {
 
 
 class GrpcProbe:
-    """The target's path is the name of the service."""
+    """Probes a gRPC server. The target's path is the name of the gRPC service."""
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools

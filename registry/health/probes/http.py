@@ -1,25 +1,24 @@
 """http: GET a path of the instance. A 2xx passes, or the one status that is expected.
 
-The client knows no proxies, cookies or decompression. A named check chooses its request
-(`http_request.py`), and only the status of the answer counts, whatever becomes of the
-body. A failure may keep the beginning of the body (`bodies.py`).
+The client supports no proxies, cookies or decompression. A named check chooses its
+request (`http_request.py`), and only the response status counts for it, even if the
+body breaks off. A failure may store the beginning of the body (`bodies.py`).
 
-Connections are kept between checks (`kept_connections.py`) if that blocks no server
-(`trials.py`), and each is used a few times. A failure on a kept connection before an
-answer says little: the peer may close it at any time, and a firewall in between may
-have forgotten it, so that nothing comes back at all. The target is then asked on a new
-connection, and only the failure of that one counts:
+Connections are kept between checks (`kept_connections.py`) unless that would block the
+server (`trials.py`), and each is used a few times. If a kept connection fails before a
+response, that says little: the peer may close it at any time, and a firewall may have
+forgotten it, so that nothing comes back at all. The request is then sent on a new
+connection, and only a failure of the new connection counts:
 
-    kept --no answer for half of the time-out, or broken--> new one --> its result
-       |                                                        |
-       +--an answer after all (a slow target)--> its result <---+
+    kept --no response for half of the timeout, or broken--> new one --> its result
+      |                                                         |
+      +--a response after all (a slow target)--> its result <---+
 
-A request that may change something is never sent twice, so it gets a new connection.
+A request that may change something is never sent twice, so it gets a new connection. A
+check whose URL said localhost is sent to the instance under that name (`aliases.py`).
 
-A check whose URL said localhost is sent to the instance under that name (`aliases.py`).
-
-Programs trust what arrives at loopback. So a check that was registered from another
-machine sends nothing there but a GET or HEAD without a body.
+Programs trust requests that arrive on loopback. So a check that was registered from
+another machine sends only a GET or HEAD without a body to a loopback address.
 """
 
 import asyncio
@@ -62,7 +61,8 @@ from registry.model import FROM_ELSEWHERE
 from registry.ports import ProbeResult, ProbeTarget
 
 MAX_BODY_BYTES = 64 * 1024
-# After a redirect the probe ends so much before its time-out, to name the redirect.
+# After a redirect, the probe ends this long before its timeout, so that its cause can
+# name the redirect.
 EARLY_S = 0.01
 
 
@@ -72,16 +72,16 @@ class _Redirect(msgspec.Struct):
 
 
 _Outcome = ProbeResult | _Redirect
-# Takes over a connection after a complete answer with this status.
+# A callback that takes over a connection after a complete response with this status.
 _Keep = Callable[[Connection, int], None]
 
 
 class _NoAnswer(Exception):
-    """The connection ended before the head of an answer. Its text is the cause."""
+    """The connection closed before the response headers. The message is the cause."""
 
 
 class HttpProbe:
-    """Probes under each name of a check in turn."""
+    """Probes over HTTP, trying the check's alias and its address in turn."""
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools
@@ -116,7 +116,7 @@ class _Visit:
         self._may_repeat = self.was_redirected = False
 
     async def run(self, alias: str) -> ProbeResult:
-        """Ask under one name, and follow the redirects."""
+        """Send the request under one host name, and follow the redirects."""
         try:
             request = first_request(self._target, alias)
             self._may_repeat = request.may_be_repeated and not self._is_from_elsewhere
@@ -142,7 +142,8 @@ class _Visit:
             if not request.may_be_repeated and request in asked:
                 return failed(f"{status} to the same address")
             if request.host != asked[-1].host:
-                # The cause for a denied or unknown host does not name the redirect.
+                # Resolve here, so that the cause for a denied or unknown host does not
+                # name the redirect.
                 await self._tools.resolver.addresses(request.host)
                 self._tools.resolver.note_redirect(request.host)
             if len(asked) > max_redirects:
@@ -185,7 +186,8 @@ class _Visit:
         try:
             return await self._ask_new(request, peer, may_keep, proven)
         except _NoAnswer:
-            # Checks with TLS settings of their own have never had this second try.
+            # Retry once, except for checks with their own TLS settings, which earlier
+            # versions did not retry either.
             if not self._may_repeat or _has_own_tls(self._target):
                 raise
         return await self._ask_new(request, peer, may_keep)
@@ -193,10 +195,10 @@ class _Visit:
     async def _ask_kept(
         self, request: Request, peer: Peer, kept: Connection
     ) -> _Outcome:
-        """Ask on a kept connection, then also on a new one if there is no answer.
+        """Send on a kept connection, then also on a new one if nothing comes back.
 
-        The request on the kept one goes on meanwhile. Otherwise a target that is slow,
-        but within its time-out, would have to start again and fail.
+        The request on the kept connection continues meanwhile. Otherwise a target that
+        is slow, but within its timeout, would have to start again and would fail.
         """
         second: asyncio.Task[_Outcome] | None = None
 
@@ -222,12 +224,16 @@ class _Visit:
             timer.cancel()
             if second is not None:
                 second.cancel()
-                second = None  # Its exception refers to this frame.
+                # Break a reference cycle: the task's exception refers to this frame.
+                second = None
 
     async def _ask_new(
         self, request: Request, peer: Peer, may_keep: bool, proven: str = ""
     ) -> _Outcome:
-        """``proven`` is an address that is known to serve several connections."""
+        """Send the request on a new connection.
+
+        ``proven`` is an address that is known to serve several connections at once.
+        """
         addresses = await self._tools.resolver.addresses(request.host)
         if self._is_from_elsewhere:
             addresses = tuple(a for a in addresses if not reaches_loopback(a))
@@ -282,7 +288,10 @@ class _Visit:
     async def _connect_to_any(
         self, addresses: tuple[str, ...], peer: Peer
     ) -> Connection:
-        """Alternate IPv4 and IPv6. After a failure, go on without the first of each."""
+        """Connect, alternating IPv4 and IPv6 addresses.
+
+        After a failure, retry without the first address of each family.
+        """
         preferred = [a for a in addresses if (":" in a) == (":" in addresses[0])]
         pairs = list(
             zip_longest(preferred, [a for a in addresses if a not in preferred])
@@ -306,7 +315,7 @@ class _Visit:
     async def _exchange(
         self, request: Request, connection: Connection, keep: _Keep | None
     ) -> _Outcome:
-        """Send a request and judge its answer. Then keep or close the connection."""
+        """Send a request, judge the response, then keep or close the connection."""
         answer = Answer(is_to_head=request.method == "HEAD", is_named=self._is_named)
         try:
             connection.write(request.encoded(keeps_alive=keep is not None))
@@ -344,7 +353,8 @@ class _Visit:
             if not answer.is_complete:
                 return failed("answer broke off")
         elif not answer.is_over:
-            # Then the connection can be kept, and the target sees no broken pipe.
+            # Read the rest of the body, so that the connection can be kept and the
+            # target sees no broken pipe.
             await bodies.read(answer, connection, within_s=self._left_s() / 4)
         return ProbeResult(passed=True, cause=str(status), is_warning=is_warning)
 

@@ -1,7 +1,8 @@
-"""Parses the answer to one request of a probe, within limits. No I/O.
+"""Parses the HTTP response to a probe, within size limits. It does no I/O.
 
-It accepts what aiohttp's client accepts, with which earlier versions probed. Surplus
-bytes after a complete answer only prevent the reuse of the connection.
+It accepts the same responses as aiohttp's client, which earlier versions used for
+probes. Surplus bytes after a complete response only prevent the reuse of the
+connection.
 """
 
 import re
@@ -10,36 +11,36 @@ from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
 from registry.state.catalog.limits import MAX_BODY_LENGTH
 
-# The bytes of all heads, bodies and framing in the answer to one request.
+# The limit on all headers, bodies and framing received for one request.
 MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
 MAX_HEADERS = 128
-# The name and value of a header, or the reason after the status.
+# The limit on one header's name and value, and on the status line's reason phrase.
 MAX_HEADER_BYTES = 8190
 MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
-# So much of a body is stored. A character has up to four bytes.
+# How many bytes of a body are stored. A character has up to four bytes.
 MAX_READ_BYTES = 4 * MAX_BODY_LENGTH
 
-# The parser refuses an empty Transfer-Encoding, so it gets another name.
+# The parser refuses an empty Transfer-Encoding header, so ``feed`` renames that header.
 _EMPTY_CODING = re.compile(rb"\n(?i:transfer-encoding)(?=:[ \t]*\r?\n(?![ \t]))")
 
 
 class Answer:
-    """Its owner must close it, since it forms a reference cycle with its parser."""
+    """An HTTP response being parsed. Close it, to break its cycle with the parser."""
 
     def __init__(self, *, is_to_head: bool, is_named: bool) -> None:
-        # None until the head of the final answer is complete and valid.
+        # None until the headers of the final response are complete and valid.
         self.status: int | None = None
         self.beginning = b""
         self.body_bytes = 0
         self.is_complete = False
-        # It is no HTTP, exceeds a limit, or has ended too early.
+        # True if the response is not HTTP, exceeds a limit, or ended too early.
         self.is_broken = False
         self._keeps_alive = False
         self._is_to_head = is_to_head
         self._max_bytes = MAX_HEADER_BYTES_OF_NAMED if is_named else MAX_HEADER_BYTES
         self._headers: list[tuple[bytes, bytes]] = []
-        # The final answer's headers, without its trailers.
+        # The final response's headers, without its trailers.
         self._head: list[tuple[bytes, bytes]] = []
         self._fed_bytes = self._line_bytes = self._reason_bytes = self._interim = 0
         self._parser = HttpResponseParser(self)
@@ -72,7 +73,7 @@ class Answer:
             self.is_complete = not data and not self._has_framing()
             return
         if self.status is None:
-            # Some servers send each line by itself.
+            # Prepend a newline, because some servers send each header line separately.
             data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", b"\n" + data)[1:]
         try:
             self._parser.feed_data(data)
@@ -90,7 +91,7 @@ class Answer:
         del self._parser
 
     def on_status(self, reason: bytes) -> None:
-        self._keeps_alive = False  # This may begin a second, unwanted answer.
+        self._keeps_alive = False  # This may begin a second, unwanted response.
         self._reason_bytes += len(reason)
         self.is_broken |= self._reason_bytes > MAX_HEADER_BYTES
 

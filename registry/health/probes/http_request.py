@@ -2,8 +2,8 @@
 
 A plain check follows a few redirects on its own host and port. A named check may name
 any host itself, and comes from programs that expect redirects to be followed as a
-browser does. So it also follows them to other places, but its headers and its body may
-hold secrets and stay behind.
+browser does. So it also follows redirects to other hosts and ports, but does not send
+its headers or body there, because they may hold secrets.
 
 A request may call its host by an alias, such as localhost. The alias is sent as Host
 and as the server name of TLS, and a redirect to the alias stays at that host.
@@ -24,7 +24,7 @@ USER_AGENT = "service-registry-health-check"
 MAX_REDIRECTS = 3
 MAX_REDIRECTS_OF_NAMED = 10
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
-# The others are followed with a GET.
+# Redirects that keep the method. All other redirects are followed with a GET.
 _KEEP_THE_METHOD = frozenset({307, 308})
 _HEADERS = (
     ("User-Agent", USER_AGENT),
@@ -33,9 +33,9 @@ _HEADERS = (
     ("Accept-Encoding", "gzip, deflate"),
 )
 _HEADER_LINES = "".join(f"{name}: {value}\r\n" for name, value in _HEADERS)
-# They describe the message, so only the client can get them right.
+# These headers describe the message's framing, so the client always sets them itself.
 _FRAMING = frozenset({"content-length", "transfer-encoding"})
-# Without a body, these have no Content-Length.
+# These methods send no Content-Length if they have no body.
 _BODILESS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 _DEFAULT_PORTS = {"http": ":80", "https": ":443"}
 # The scheme, path and query of a URL or a path.
@@ -45,7 +45,7 @@ _ELSEWHERE = "redirect to another host"
 
 
 class NotSent(Exception):
-    """A request is not sent, which ends the probe. Its text is the cause."""
+    """A request cannot be sent, which ends the probe. The message is the cause."""
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):
@@ -55,9 +55,9 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     # An IPv6 address has no brackets.
     host: str
     port: int
-    # With the query.
+    # Includes the query string.
     path: str
-    # The check's own. They replace the usual ones of the same name.
+    # The check's own headers. They replace default headers of the same name.
     headers: tuple[tuple[str, str], ...] = ()
     method: str = "GET"
     body: bytes = b""
@@ -124,7 +124,7 @@ def first_request(target: ProbeTarget, alias: str = "") -> Request:
 
 
 def _own_headers(check: NamedCheck) -> tuple[tuple[str, str], ...]:
-    """If a name has several spellings, only the last one is sent."""
+    """Return the check's headers to send. Of a name's spellings, the last wins."""
     mark = (PROBE_HEADER, WRITTEN_AS + check.alias)
     own = [h for h in check.headers if h[0].lower() not in _FRAMING and h != mark]
     spellings = {name.lower(): name for name, _ in own}
@@ -166,5 +166,5 @@ def redirected(
 
 
 def _is_old_form_of_address(host: str) -> bool:
-    """True for the likes of 127.1, which programs read in different ways."""
+    """True for forms such as 127.1, which programs parse in different ways."""
     return not packed(host) and (":" in host or host.replace(".", "").isdigit())

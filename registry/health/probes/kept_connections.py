@@ -1,8 +1,9 @@
-"""Keeps a bounded number of connections between HTTP checks, each for a few uses.
+"""A bounded pool of connections between HTTP checks, each used a few times.
 
-A connection gets its place when it is made, and has it until it closes. Evicting the
-oldest would close each one before its next use. Only a TLS connection takes the place
-of a plain one, since it saves ten times as much.
+A connection gets a *place* in the pool when it is made, and keeps the place until it
+closes. Evicting the oldest connection would close each one just before its next use.
+The only eviction is that a TLS connection displaces a plain one, since keeping it saves
+ten times as much.
 """
 
 import asyncio
@@ -12,15 +13,16 @@ from dataclasses import dataclass
 
 from registry.health.probes.connection import Connection
 
-# Requests on one connection. Something may still answer on an old connection although
-# nothing listens there any more, or the name has moved to another address. A new one
-# finds out.
+# The maximum number of requests on one connection. An old connection may still work
+# although nothing listens on the port any more, or the name has moved to another
+# address. Only a new connection reveals that.
 MAX_USES = 5
-# In one turn of the loop. Closing a TLS connection takes about 0.15 ms.
+# How many connections are closed per turn of the loop. Closing a TLS connection takes
+# about 0.15 ms.
 CLOSED_AT_ONCE = 20
 
-# Host, port, and for TLS the settings and the server name. So a connection never serves
-# a check that verifies in another way.
+# Host, port, and for TLS the context and the server name. So a connection is never
+# reused by a check with different verification settings.
 Peer = tuple[str, int, ssl.SSLContext | None, str]
 
 
@@ -32,7 +34,7 @@ class _Place:
 
 
 class KeptConnections:
-    """Has ``max_kept`` places. It must be created in a running loop."""
+    """Keeps up to ``max_kept`` connections. Create it in a running event loop."""
 
     def __init__(self, *, max_kept: int, idle_s: float) -> None:
         self._loop = asyncio.get_running_loop()
@@ -53,7 +55,7 @@ class KeptConnections:
     def admit(
         self, connection: Connection, peer: Peer, *, is_first: bool = True
     ) -> bool:
-        """Give a new connection a place; False if there is none."""
+        """Give a new connection a place in the pool. Return False if it is full."""
         is_tls = peer[2] is not None
         if connection.is_closed or (
             is_tls and len(self._tls) >= self._max_tls * self._share
@@ -79,11 +81,14 @@ class KeptConnections:
         return connection
 
     def is_used_up(self, connection: Connection) -> bool:
-        """True if a taken connection only shows that its server is still the same."""
+        """True if a connection has no uses left, and should be replaced.
+
+        That it is still open shows that the same server still has the port.
+        """
         return not self._places[connection].left_uses
 
     def give_back(self, connection: Connection) -> None:
-        """Keep a connection after a complete answer, or close it."""
+        """Keep a connection after a complete response, or close it."""
         place = self._places.get(connection)
         if place is None or not connection.is_reusable:
             connection.close()
@@ -94,18 +99,18 @@ class KeptConnections:
             self._idle.setdefault(place.peer, []).append(connection)
 
     def shrink(self, count: int) -> None:
-        """Free places until at most ``count`` are taken, the plain ones first."""
+        """Evict connections until at most ``count`` are left, plain ones first."""
         while len(self._places) > max(0, count):
             self._evict(self._plain or self._tls)
 
     def limit_tls(self, count: int) -> None:
-        """Let TLS take only so many places, and free those beyond."""
+        """Limit the number of kept TLS connections, and evict the excess."""
         self._max_tls = count
         while len(self._tls) > count * self._share:
             self._evict(self._tls)
 
     def keep_share(self, share: float) -> None:
-        """Free all places soon, and from now on use only this share of them."""
+        """Evict all connections soon, and then use only this share of the pool."""
         self._share = share
         self._free_in_steps(len(self._places))
 
@@ -115,7 +120,7 @@ class KeptConnections:
             self._loop.call_soon(self._free_in_steps, left)
 
     def _evict(self, among: dict[Connection, None]) -> None:
-        """A connection that is in use closes after its answer."""
+        """Evict one connection. If it is in use, it closes after its response."""
         self._remove(connection := among.popitem()[0])
         if connection.is_idle:
             connection.close()

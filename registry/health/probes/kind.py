@@ -1,4 +1,4 @@
-"""What a kind of health check consists of."""
+"""The interface that each kind of health check implements."""
 
 import importlib.util
 import ssl
@@ -16,19 +16,20 @@ from registry.ports import ProbeResult, ProbeTarget
 
 @dataclass(slots=True)
 class Tools:
-    """What all probes share."""
+    """The resources that all probes share."""
 
     resolver: Resolver
     tls: ssl.SSLContext
     kept: KeptConnections
     trials: Trials
-    # The bodies of failed answers from there are kept, whoever registered the check.
+    # Response bodies of failed checks are stored if they come from these networks,
+    # regardless of which address registered the check.
     keep_body_from: tuple[Network, ...] = ()
     handshakes: Handshakes = field(default_factory=Handshakes)
 
 
 class Probe(Protocol):
-    """One kind of probe. The prober enforces the time-out and handles exceptions.
+    """One kind of probe. The prober enforces the timeout and handles exceptions.
 
     It must connect only to addresses from the resolver, which has applied the network
     rules. If the host is an address, the prober has applied them.
@@ -40,7 +41,7 @@ class Probe(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ProbeKind:
-    """A line of the table ``PROBES``."""
+    """An entry of the table ``PROBES``."""
 
     make: Callable[[Tools], Probe]
     # Libraries of an optional extra. They are imported with the first probe.

@@ -1,4 +1,4 @@
-"""Probes instances by every kind of check, and turns every failure into a few words.
+"""Runs probes of every kind, and turns each failure into a short cause.
 
 A replica has one prober, which keeps connections and resolved names.
 """
@@ -38,7 +38,7 @@ KEPT_TLS_BYTES = 50_000
 
 
 def available(kind: str) -> bool:
-    """Tell if this kind is known and its library is installed."""
+    """True if this kind is known and its library is installed."""
     line = PROBES.get(kind)
     return line is not None and line.is_available
 
@@ -62,7 +62,7 @@ def tls_context(*, verify: bool, ca_file: str) -> ssl.SSLContext:
 
 
 class TableProber:
-    """A ``Prober``. It must be created in a running loop."""
+    """A ``Prober`` for the kinds in ``PROBES``. Create it in a running event loop."""
 
     def __init__(
         self,
@@ -75,7 +75,10 @@ class TableProber:
         nameservers: Sequence[str] = (),
         keep_body_from: Sequence[str] = (),
     ) -> None:
-        """Probes close kept connections if both together would exceed ``max_open``."""
+        """``max_open`` limits running probes plus kept connections.
+
+        To stay within that limit, a new probe closes kept connections.
+        """
         self._max_kept, self._spare_files = max_kept, max_open
         self._rules = rules
         self._deadlines = Deadlines()
@@ -91,7 +94,7 @@ class TableProber:
         }
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
-        """Probe once, within the target's time-out. It never raises."""
+        """Probe once, within the target's timeout. It never raises."""
         probe = self._probes.get(target.kind)
         if probe is None:
             return failed(NOT_HERE)
@@ -116,12 +119,12 @@ class TableProber:
             self.trials.probe_ends(port)
 
     def keep_share(self, share: float) -> None:
-        """Close all kept connections, and begin again with this share of the places."""
+        """Close all kept connections, and then use only this share of the pool."""
         self.kept.keep_share(share)
         self.trials.forget()
 
     def trust(self, tls: ssl.SSLContext) -> None:
-        """Verify with these settings from now on, and so on new connections."""
+        """Use these TLS settings from now on. Old connections are not reused."""
         self._tools.tls = tls
 
     async def load_grpc(self) -> None:

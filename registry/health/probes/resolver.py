@@ -1,14 +1,14 @@
-"""Resolves the names of checked hosts, remembers them, and applies the network rules.
+"""Resolves and caches the names of checked hosts, and applies the network rules.
 
-aiodns works without threads, and also reads the hosts file, so the names of compose and
-Kubernetes and `localhost` are found.
+aiodns works without threads, and also reads the hosts file, so it finds `localhost` and
+the names that Compose and Kubernetes define.
 
-A dead name server delays only the checks that need it: each name is looked up once at a
-time, remembered names are answered at once, and old answers stay in use for five
-minutes while the name server is silent.
+A dead name server delays only the checks that need it: each name has at most one lookup
+at a time, cached names are answered at once, and expired answers stay in use for five
+minutes while the name server does not respond.
 
 The rules are applied at each use, and the check connects to exactly the address that
-passed them. There is no second look-up that could return another one.
+passed them. There is no second lookup that could return another address.
 """
 
 import asyncio
@@ -32,17 +32,19 @@ from registry.health.probes.causes import (
     denied,
 )
 
-# Remembered names; each instance may have its own. The least recently used goes first.
+# The size of the LRU cache of names. Each instance may have its own name.
 MAX_NAMES = 100_000
 MAX_OF_REDIRECTS = 1_024
-# Look-ups at the same time, of new names and those that were answered last time.
+# The limit on concurrent lookups of new names, and of names that were answered last
+# time.
 MAX_LOOKUPS = 384
-# Look-ups at the same time, of names that were not answered last time. So a dead name
-# server does not use up the places of others.
+# A separate limit for names that were not answered last time, so that a dead name
+# server cannot block the other lookups.
 MAX_SLOW_LOOKUPS = 128
-# Look-ups that run or wait. More get the old answer, or fail at once.
+# The limit on running and queued lookups. Further ones get the expired answer, or fail
+# at once.
 MAX_WAITING = 8192
-# The addresses that are used of one name.
+# The maximum number of addresses used per name.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
 MAX_KEPT_S = 60.0
@@ -52,7 +54,8 @@ STALE_KEPT_S = 300.0
 # How long a check waits for a new answer before it uses an old one.
 STALE_AFTER_S = 0.3
 LOOKUP_LIMIT_S = 4.5
-# How often ``expire`` may cost a new channel, which has a thread.
+# The least time between two new c-ares channels, which ``expire`` can cause. Each
+# channel has a thread.
 RENEW_EVERY_S = 2.0
 _TRY_S = 1.0
 _TRIES = 2
@@ -68,12 +71,12 @@ _NOT_FOUND = frozenset(
 
 
 class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The result of a look-up. ``failure`` says why there are no addresses."""
+    """The result of a lookup. ``failure`` says why there are no addresses."""
 
     addresses: tuple[str, ...]
     failure: str
     until_s: float
-    # True if c-ares keeps the result, too; False if it came from the hosts file.
+    # True if c-ares caches the result, too. False if it came from the hosts file.
     is_in_channel: bool = False
     is_of_redirect: bool = False
 
@@ -81,8 +84,8 @@ class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Resolver:
     """Resolves and remembers host names. It must be created in a running loop.
 
-    Invariants: there is at most one look-up per name at a time, and the rules allow
-    each address that is returned.
+    Invariants: there is at most one lookup per name at a time, and the rules allow each
+    address that is returned.
     """
 
     def __init__(
@@ -96,28 +99,29 @@ class Resolver:
         self._rules = rules
         self._now_s = now_s
         self._max_names = max_names
-        # Without name servers it reads only the hosts file, so it answers at once.
-        # `lookups="f"` is not safe: pycares 5.2 frees that text before c-ares reads it.
+        # This resolver has no name servers, so it reads only the hosts file and answers
+        # at once. `lookups="f"` is not safe: pycares 5.2 frees that string before
+        # c-ares reads it.
         self._hosts = aiodns.DNSResolver()
         self._hosts.nameservers = []
         self._nameservers = list(nameservers) or None
         self._dns = self._new_channel()
-        # c-ares keeps answers for their TTL, too, and only a new channel has none. That
-        # TTL is ten minutes in Docker, and up to an hour for a name that was not found.
-        # So a channel is asked for at most ``MAX_KEPT_S``.
+        # c-ares has its own cache, which only a new channel clears. It keeps answers
+        # for their TTL: ten minutes in Docker, and up to an hour for a name that was
+        # not found. So each channel is used for at most ``MAX_KEPT_S``.
         self._usable_until_s = now_s() + MAX_KEPT_S
         self._needs_new_channel = False
         self._renewed_s = -math.inf
-        # Replaced channels, in which look-ups may still be under way.
+        # Replaced channels, in which lookups may still be running.
         self._former_channels: deque[aiodns.DNSResolver] = deque()
         self._answers: OrderedDict[str, Resolution] = OrderedDict()
         self._lookups: dict[str, asyncio.Task[Resolution]] = {}
         self._turns = asyncio.Semaphore(MAX_LOOKUPS)
         self._slow_turns = asyncio.Semaphore(MAX_SLOW_LOOKUPS)
         self._silent: OrderedDict[str, None] = OrderedDict()
-        # The names to which checks were redirected. No registration shows them.
+        # The names to which checks were redirected. They appear in no registration.
         self.of_redirects: OrderedDict[str, None] = OrderedDict()
-        # Called with each name that a look-up has answered.
+        # Called with each name that a lookup has resolved, and its answer.
         self.on_answer: Callable[[str, Resolution], None] = lambda _name, _answer: None
 
     async def addresses(self, host: str) -> tuple[str, ...]:
@@ -138,14 +142,14 @@ class Resolver:
         return allowed
 
     def note_redirect(self, host: str) -> None:
-        """Put a resolved name into ``of_redirects``, also where it is learned."""
+        """Add a resolved name to ``of_redirects``, here and in peer resolvers."""
         known = self._answers.get(name := _name(host))
         if known is not None and not known.is_of_redirect:
             self._remember(name, known := replace(known, is_of_redirect=True))
             self.on_answer(name, known)
 
     def expire(self, host: str) -> None:
-        """Have the next use look the host up again; its answer counts as an old one."""
+        """Mark a host's answer as expired, so that its next use looks it up again."""
         name = _name(host)
         if (known := self._answers.get(name)) is not None:
             until_s = min(known.until_s, self._now_s())
@@ -153,7 +157,7 @@ class Resolver:
             self._needs_new_channel |= known.is_in_channel
 
     def holds_up(self, host: str) -> bool:
-        """Tell if checks of this host must wait for a look-up."""
+        """True if checks of this host must wait for a lookup."""
         name = _name(host)
         return name in self._lookups and not self._old(name)
 
@@ -164,7 +168,7 @@ class Resolver:
         return {name: answers[name] for name in map(_name, hosts) if name in answers}
 
     def learn(self, answers: Mapping[str, Resolution]) -> None:
-        """Take over the newer answers of a resolver that has the same clock."""
+        """Adopt the newer answers of another resolver that has the same clock."""
         for name, answer in answers.items():
             known = self._answers.get(name)
             if known is None or (known.until_s <= answer.until_s and known != answer):
@@ -187,16 +191,18 @@ class Resolver:
     async def _renew_channel(self) -> None:
         await asyncio.sleep(max(0.0, self._renewed_s + RENEW_EVERY_S - self._now_s()))
         if not self._needs_new_channel:
-            return  # Another look-up has renewed the channel.
+            return  # Another lookup has renewed the channel.
         are_former_idle = self._now_s() > self._renewed_s + LOOKUP_LIMIT_S
         self._needs_new_channel, self._renewed_s = False, self._now_s()
         self._usable_until_s = self._renewed_s + MAX_KEPT_S
         try:
-            # If c-ares cannot open resolv.conf, it silently asks 127.0.0.1 instead.
+            # Make sure that a file descriptor is free. If c-ares cannot open
+            # resolv.conf, it silently asks 127.0.0.1 instead.
             os.close(os.open(os.devnull, os.O_RDONLY))
             former, self._dns = self._dns, self._new_channel()
         except OSError, pycares.AresError:
-            return  # No descriptor is left, for example: the TTL counts then.
+            # For example, no descriptor is left. Keep the old channel and its cache.
+            return
         self._former_channels.append(former)
         most = 1 if are_former_idle else math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S)
         while len(self._former_channels) > most:
@@ -215,7 +221,8 @@ class Resolver:
                 return _taken(Resolution(old, NAME_SERVER_SILENT, 0.0))
             lookup = asyncio.create_task(self._look_up(name))
             self._lookups[name] = lookup
-        # The look-up continues if this check ends before, as the next check can use it.
+        # The lookup continues if this check ends first, since the next check can use
+        # its answer.
         await asyncio.wait((lookup,), timeout=STALE_AFTER_S if old else None)
         if lookup.done() and not lookup.cancelled():
             answer = lookup.result()
@@ -234,8 +241,9 @@ class Resolver:
 
     async def _look_up(self, name: str) -> Resolution:
         try:
-            # The file is read within the call. A deadline could only discard the answer
-            # after a pause of the process, and leave the name to the name server.
+            # No deadline: the hosts file is read synchronously. After a stall of the
+            # process, a deadline would only discard the answer and send the name to the
+            # name server.
             answer = await self._ask(self._hosts, name, limit_s=None)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns
@@ -248,7 +256,7 @@ class Resolver:
                 answer = replace(answer, is_in_channel=True)
         finally:
             del self._lookups[name]
-        # While the name server is silent, its last answer stays.
+        # If the name server does not respond, keep its last answer.
         if answer.addresses or answer.failure == NAME_NOT_FOUND:
             self._remember(name, answer)
             self.on_answer(name, answer)
@@ -257,7 +265,7 @@ class Resolver:
         return answer
 
     def _remember(self, name: str, answer: Resolution) -> None:
-        """Also drop a useless answer, so names that come and go do not pile up."""
+        """Cache an answer. Drop the oldest if it is stale, so names do not pile up."""
         oldest = next(iter(self._answers.values()), None)
         if oldest is not None and self._now_s() >= oldest.until_s + STALE_KEPT_S:
             self._answers.popitem(last=False)
@@ -289,9 +297,13 @@ class Resolver:
 
 
 def _name(host: str) -> str:
-    """Keep a final dot: without it, a search domain could lead to another host."""
-    name = host.rstrip(".").lower()  # Like aiohttp, take several final dots for one.
-    # c-ares takes names under `localhost` for this machine only without the dot.
+    """Normalize a host name, but keep a final dot.
+
+    Without the dot, a search domain could lead to another host.
+    """
+    name = host.rstrip(".").lower()  # Like aiohttp, treat several final dots as one.
+    # c-ares resolves names under `localhost` to this machine only if they have no final
+    # dot.
     keeps_dot = host.endswith(".") and not f".{name}".endswith(".localhost")
     return f"{name}." if keeps_dot else name
 

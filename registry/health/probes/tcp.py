@@ -49,7 +49,7 @@ async def reach(target: ProbeTarget, tools: Tools) -> tuple[str, bytes | None]:
 async def _connect_in_turn(
     addresses: tuple[str, ...], target: ProbeTarget
 ) -> Connection:
-    """Each address gets its share of the time, in case it drops packets."""
+    """Try the addresses in turn. Each gets a share of the timeout, as it may hang."""
     own_fault = ""
     for address in addresses[:-1]:
         try:
@@ -75,7 +75,7 @@ async def _connect_to_listener(address: str, port: int) -> Connection:
 
 
 def is_to_itself(connection: socket.socket) -> bool:
-    """Tell if a connection leads to itself, so that nothing listens there.
+    """True if a socket has connected to itself, which means that nothing listens.
 
     That happens if the system chooses the target's port as our own.
     """

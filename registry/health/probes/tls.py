@@ -1,4 +1,4 @@
-"""TLS for probes: which settings a target gets, and the words for a failure."""
+"""TLS for probes: which settings a target gets, and the cause text of a failure."""
 
 import ssl
 from functools import cache
@@ -20,7 +20,7 @@ def context_for(target: ProbeTarget, configured: ssl.SSLContext) -> ssl.SSLConte
 
 
 def uses_tls(target: ProbeTarget) -> bool:
-    """Tell if a tcp or grpc check connects with TLS."""
+    """True if a tcp or grpc check connects with TLS."""
     return target.check is not None and target.check.uses_tls
 
 

@@ -1,14 +1,16 @@
-"""Finds out if a server answers others while a connection to it stays open.
+"""Tests whether a server serves other clients while we keep a connection open.
 
-Some servers serve one connection at a time, so a kept one would block their users.
+Some servers serve one connection at a time, so a kept connection would block their
+users. A *trial* finds that out:
 
-1. After a check has passed, its connection stays open while a second one repeats the
-   request. The first is kept only if the second gets the same status in time.
-2. A trial runs after its check, and gives way to every other probe of that port.
-3. The proof passes from a used-up connection to its successor. It ends if a connection
-   closes in any other way, since another server may then have the port.
-4. A trial that runs out of time while the prober is busy says nothing about the server.
-   So a peer gets a few more before it waits.
+1. After a check has passed, its connection stays open while a second connection repeats
+   the request. The first is kept only if the second gets the same status in time.
+2. A trial runs after its check, and is aborted by any other probe of that port.
+3. When a connection has no uses left, its successor inherits the trial's result. If a
+   connection closes in any other way, the result is lost, since another server may then
+   have the port.
+4. A trial that times out while the prober is busy says nothing about the server. So the
+   peer gets a few more trials before it must wait for ``TRIAL_EACH_S``.
 """
 
 import asyncio
@@ -24,15 +26,16 @@ from registry.health.probes.kept_connections import KeptConnections, Peer
 # How long a trial may block a server.
 TRIAL_S = 0.2
 TRIAL_EACH_S = 300.0
-# Beyond so many peers within that time, trials wait.
+# The maximum number of peers that are tried within TRIAL_EACH_S.
 MAX_TRIED = 20_000
-# The prober was busy if it has used so much CPU time during a trial.
+# The prober counts as busy if it used this much CPU time during a trial.
 BUSY_S = TRIAL_S / 5
-# The trials of one peer within TRIAL_EACH_S, if a busy prober has spoilt them.
+# The maximum number of trials of one peer within TRIAL_EACH_S, if they keep timing out
+# because the prober is busy.
 MAX_SPOILT = 3
 
 Port = tuple[str, int]
-# Makes the second request of a trial; True if it was answered.
+# Sends the second request of a trial. Returns True if it got the same status.
 Ask = Callable[[], Awaitable[bool]]
 
 
@@ -100,7 +103,8 @@ class Trials:
             was_busy = time.thread_time() - began_cpu_s >= BUSY_S
             tried.may_repeat = was_busy and tried.trials < MAX_SPOILT
 
-        # The second request goes on after that: a broken pipe can end a simple server.
+        # The second request continues after this timeout, because a broken pipe can
+        # crash a simple server.
         timer = asyncio.get_running_loop().call_later(TRIAL_S, give_up)
         is_proven = False
         with suppress(OSError):

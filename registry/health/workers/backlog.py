@@ -1,7 +1,7 @@
 """Starts probes no faster than the loop can serve them.
 
-A probe's time-out runs from its start. If thousands began at once, they would time out
-while they wait for the processor, and living instances would look dead.
+A probe's timeout runs from its start. If thousands began at once, they would time out
+while they wait for the processor, and healthy instances would look dead.
 """
 
 import asyncio
@@ -10,17 +10,18 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 
 PAUSE_S = 0.004
-# A pause that takes so long shows a busy loop, which then gets only one more probe.
+# If a pause lasts this long, the loop is busy, and the next burst is a single probe.
 BUSY_S = 0.02
-# Bursts shrink until a pause takes less CPU time than this. With longer turns no trial
-# would end in time, so an overloaded worker would never get to keep its connections.
+# Bursts shrink until the loop uses less CPU time than this between two of them. With
+# longer turns, no keep-alive trial (`trials.py`) would finish in time, so an overloaded
+# worker could never keep its connections.
 COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]
 
 
 class Backlog:
-    """Starts a ``burst`` of work, pauses, and so on. The scheduler bounds it."""
+    """Starts probes in bursts, with pauses between. The scheduler bounds its size."""
 
     def __init__(
         self, burst: int, cpu_s: Callable[[], float] = time.thread_time

@@ -1,13 +1,17 @@
-"""How many worker processes the leader wants for its probes. Pure.
+"""Decides how many worker processes the leader uses for its probes.
 
-1. Probes stay on the replica's loop while they need less than ``START_CORES``.
-2. Beyond that, there is a worker for each ``CORES_EACH``. One core is left to the loop.
-3. The number rises after ``RISE_S``, so a burst starts nothing, but from zero at once
-   if the load is above ``URGENT_CORES``, as on a new leader. It falls once a load
-   ``HEADROOM`` times as high would have needed fewer workers for ``FALL_S``.
-4. A number in the setting replaces rules 1 and 2, while there are probes at all.
-5. Memory overrules everything. A worker starts only if twice its size is spare. Workers
-   end at once if nothing is spare, and then none starts for ``FALL_S``.
+1. Probes stay on the replica's own event loop while they need less than
+   ``START_CORES``.
+2. Above that, there is one worker per ``CORES_EACH`` of load. One core is left for the
+   replica's event loop.
+3. The number rises only after ``RISE_S``, so a short burst starts no worker. It rises
+   from zero at once if the load is above ``URGENT_CORES``, as on a new leader. It falls
+   once fewer workers would have sufficed for ``FALL_S``, even at ``HEADROOM`` times the
+   load.
+4. A fixed number in the settings replaces rules 1 and 2, as long as there are any
+   probes.
+5. Memory overrides all other rules. A worker starts only if twice its size is spare. If
+   no memory is spare, workers end at once, and none starts for ``FALL_S``.
 """
 
 from math import ceil, inf
@@ -27,7 +31,7 @@ class WorkerCount:
     def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
         self._setting = setting
         self._most = min(MAX_WORKERS, max(0, int(cores) - 1))
-        # The number without rule 5.
+        # The number of workers that the load calls for, ignoring memory (rule 5).
         self.for_load = 0
         self._too_few_since_s = self._too_many_since_s = inf
         self._short_at_s = -inf
@@ -35,7 +39,7 @@ class WorkerCount:
     def wanted(
         self, now_s: float, load_cores: float, running: int, spare_bytes: float
     ) -> int:
-        """Return the number. ``spare_bytes`` is what the running workers leave."""
+        """Return how many workers to run. ``spare_bytes`` is the memory still free."""
         self._follow(now_s, load_cores)
         if spare_bytes < 0:
             self._short_at_s = now_s

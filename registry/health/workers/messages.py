@@ -1,4 +1,4 @@
-"""What a leader and its worker send each other: MessagePack behind its length.
+"""The messages between a leader and its worker, as length-prefixed MessagePack.
 
 Both run the same code, so these messages may change in any release.
 """
@@ -31,13 +31,13 @@ class Progress(msgspec.Struct, gc=False):
     returned: list[Returned] = []
     # The ``ProbeTarget.work`` of the probes that have begun.
     work: int = 0
-    # The probes that are in flight now, and whether another one could begin.
+    # How many standing-order probes are in flight, and whether another could start.
     repeating: int = 0
     has_room: bool = True
 
 
 class Order(msgspec.Struct, gc=False):
-    """From the leader, which gives each probe a number. One comes in each tick."""
+    """A message from the leader, sent at least once per tick. Probes are numbered."""
 
     probes: list[tuple[int, ProbeTarget]]
     cancelled: list[int]
@@ -51,9 +51,10 @@ class Order(msgspec.Struct, gc=False):
 
 
 class Report(msgspec.Struct, gc=False):
-    """From the worker. The first one says that it is ready."""
+    """A message from the worker. The first one signals that the worker is ready."""
 
-    # None: the probe failed, but that may be the worker's fault.
+    # Each probe's number and result. The result is None if the probe failed, but
+    # possibly through the worker's fault.
     results: list[tuple[int, ProbeResult | None]]
     # The answers of the name server since the last report.
     names: dict[str, Resolution]
@@ -61,7 +62,7 @@ class Report(msgspec.Struct, gc=False):
     cpu_s: float
     # How long the oldest probe that has not begun has waited.
     lag_s: float
-    # By `time.monotonic`, which all processes share.
+    # The send time by `time.monotonic`, which all processes share.
     sent_s: float
     standing: Progress
 

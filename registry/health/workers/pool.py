@@ -32,19 +32,20 @@ from registry.ports import Prober, ProbeResult, ProbeTarget
 LOST = ProbeResult(False, "a worker of the registry failed", is_inconclusive=True)
 MAX_LOST = 4 * MAX_AT_ONCE
 REPEAT_BURST = 8
-# The pause before a restart doubles with each failure, until none has come for a while.
+# The pause before a restart doubles with each failure. It is reset after FORGET_AFTER_S
+# without a failure.
 FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
 WARN_EACH_S = 3_600.0
-# A standing order takes 1 kB in its worker. Orders leave this much memory to the
-# workers themselves and to probes in flight, which matter more.
+# A standing order takes 1 kB in its worker. New orders are given only while this much
+# memory is spare, because the workers themselves and probes in flight matter more.
 SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
-# The leader's own probes cannot be timed, as their steps mix with all other work. So
-# the load is `ProbeTarget.work` times the processor time of one unit. That time is
-# assumed until workers have measured it over so many units.
+# The leader's own probes cannot be timed, as their steps mix with all its other work.
+# So the load is estimated as `ProbeTarget.work` times the CPU time per unit of work.
+# FIRST_COST_S is assumed until the workers have measured MEASURED_WORK units.
 FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
-# The load is the mean of so many ticks.
+# The load is averaged over this many ticks.
 LOAD_TICKS = 4
 
 log = structlog.get_logger()
@@ -65,7 +66,7 @@ class WorkerPool:
         self._local, self._keep_share = local, keep_share
         self._resolver, self._program = resolver, program
         self._rule, self._wanted = rule, 0
-        # The memory that the replica and its workers leave.
+        # The memory that neither the replica nor its workers use.
         self.spare_bytes = inf
         self._workers: dict[WorkerProcess, asyncio.Task[None]] = {}
         self._ready: list[WorkerProcess] = []
@@ -78,7 +79,8 @@ class WorkerPool:
         self._failed_s, self._pause_s = -FORGET_AFTER_S, 0.0
         # The work of all probes so far, and the processor time of all workers.
         self._work, self._cpu_s = 0, 0.0
-        # The same two when the present measurement of the cost began.
+        # The values of ``_work`` and ``_cpu_s`` when the current cost measurement
+        # began.
         self._measured_from = 0, 0.0
         self._cost_s = FIRST_COST_S
 
@@ -119,8 +121,9 @@ class WorkerPool:
         return self._ready[hash((host, port)) % len(self._ready)]
 
     async def run(self) -> None:
-        """Follow the load until cancelled; then the workers retire."""
-        # The first mean covers a whole window, too: a short burst is no load.
+        """Adjust the number of workers to the load. When cancelled, retire them."""
+        # Make the first mean cover a whole window, too, so that a short burst does not
+        # count as load.
         first = time.monotonic() - LOAD_TICKS * TICK_S, self._work
         samples, warn_at_s = deque([first], LOAD_TICKS), -inf
         try:
@@ -160,7 +163,7 @@ class WorkerPool:
         return [worker.pid for worker in self._workers if worker.pid]
 
     def limit_memory(self, spare_bytes: float, max_kept_tls: int) -> None:
-        """Set what is spare, and how many TLS connections all workers may keep."""
+        """Set the spare memory, and how many TLS connections all workers may keep."""
         self.spare_bytes = spare_bytes
         for worker in self._workers:
             worker.max_kept_tls = max_kept_tls
@@ -198,7 +201,7 @@ class WorkerPool:
             worker.retire()
             if self.spare_bytes < 0:
                 self._workers[worker].cancel()
-        # One in each tick, as a start briefly blocks the loop.
+        # Start at most one worker per tick, as starting one briefly blocks the loop.
         if len(staying) < wanted and time.monotonic() >= self._failed_s + self._pause_s:
             worker = WorkerProcess(self._resolver, self)
             task = self._workers[worker] = asyncio.create_task(self._employ(worker))

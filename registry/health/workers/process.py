@@ -27,17 +27,19 @@ from registry.health.workers.messages import (
 )
 from registry.ports import ProbeResult, ProbeTarget
 
-# Silence is counted in the leader's own ticks, so a leader that stood still blames no
-# worker.
+# A worker's silence is counted in the leader's own ticks, so that a stalled leader does
+# not blame its workers.
 TICK_S = 0.25
 SILENT_TICKS, STARTING_TICKS = 8, 120
-# The results that are handed over in one turn of the loop, and more once they are late.
+# How many results are processed per turn of the loop. The hurried number applies once
+# results are HURRY_AFTER_S late.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
-# So many passes of standing orders cost as much as one result.
+# This many passes of standing orders cost as much to process as one result.
 PASSES_PER_RESULT = 4
 REAP_EACH_S = 0.01
-# If processor time is short, a worker gets a third as much as its leader. A starved
-# leader would cause an election, and the next one would start workers again.
+# The workers' nice increment. If CPU is short, a worker gets a third as much as its
+# leader. A starved leader would cause an election, and the next leader would start
+# workers again.
 NICER = 5
 MAX_TRACEBACK_CHARS = 2_000
 
@@ -82,17 +84,18 @@ class WorkerProcess:
         self._will_send = False
         self._writer: asyncio.StreamWriter
         self._ticks_left = STARTING_TICKS
-        # Why it failed, if more is known than its exit code.
+        # Why the worker failed, if more is known than its exit code.
         self._reason = ""
         self.pid = 0
         self.is_ready = self.is_leaving = False
         self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
         self.lag_s, self.repeating, self.has_room = 0.0, 0, False
-        # The next order carries their addresses, beside those of its probes.
+        # Hosts whose resolved addresses the next order must include, in addition to the
+        # hosts of its probes.
         self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
-        """Order a probe. Those of one turn of the loop go into one message."""
+        """Order a probe. All probes of one turn of the loop share one message."""
         self._send_soon()
         answer = self._loop.create_future()
         self._unsent.append((number, target))
@@ -105,7 +108,7 @@ class WorkerProcess:
         return self._instructions
 
     def end_orders(self) -> None:
-        """Make it forget its standing orders, including those not sent yet."""
+        """Make the worker drop its standing orders, including unsent ones."""
         self._instructions = Instructions(ends_all=True)
         self._send_soon()
 
@@ -169,7 +172,10 @@ class WorkerProcess:
                 task.cancel()
 
     def _drop_cancelled(self) -> list[int]:
-        """Looking now and then costs less than a callback for each probe."""
+        """Remove and return the probes that were cancelled.
+
+        Polling for them costs less than a callback for each probe.
+        """
         numbers = [n for n, (_, answer) in self._probes.items() if answer.done()]
         for number in numbers:
             del self._probes[number]
@@ -253,14 +259,14 @@ class WorkerProcess:
                     fields["exception"] = text[-MAX_TRACEBACK_CHARS:]
                 write(fields.pop("message"), worker=self.pid, **fields)
             except OSError, ValueError, LookupError, TypeError:
-                # No line of its log. If Python gives up, its last line says why.
+                # Not a structured log line. If Python crashes, its last line says why.
                 self._reason = line.decode(errors="replace").strip() or self._reason
 
 
 async def _connect(
     ours: ExitStack, theirs: ExitStack
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, socket.socket]:
-    """Return both ends of a new connection. The two stacks close them."""
+    """Return both ends of a new socket pair. Each stack closes its own end."""
     here, there = socket.socketpair()
     theirs.enter_context(there)
     reader, writer = await asyncio.open_connection(sock=here)
@@ -271,11 +277,15 @@ async def _connect(
 def _spawn(
     program: Program, stdin: socket.socket, output: socket.socket
 ) -> subprocess.Popen[bytes]:
-    """Popen uses vfork on Linux; uvloop would copy the page tables of the catalog.
+    """Start a worker process.
 
-    The worker inherits blocked signals: systemd sends TERM to all processes, but checks
-    must go on until the replica has handed over. And it gets a process group of its
-    own. If the replica dies, POSIX then continues a stopped worker, which ends.
+    This uses Popen, which calls vfork on Linux. uvloop would fork, and copy the page
+    tables for the whole catalog.
+
+    The worker inherits blocked signals, because systemd sends TERM to all processes,
+    but checks must go on until the replica has handed over. The worker also gets its
+    own process group. If the replica dies, POSIX then sends SIGCONT to a stopped
+    worker, so that it can exit.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:

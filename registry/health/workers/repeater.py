@@ -12,16 +12,17 @@ from registry.health.workers.backlog import Probing
 from registry.health.workers.messages import Instructions, Progress
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
-# A leader that sends nothing for so long has stopped, and another one may be checking.
+# If the leader sends nothing for this long, it counts as stopped. Another leader may be
+# running the checks by then.
 LEADER_SILENT_S = 2.0
 # How long a pass and a returned check may wait for a report.
 PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
 
 
 class Process(Protocol):
-    """The worker around a repeater."""
+    """The worker process that a repeater runs in."""
 
-    # Its probes that have begun, including those without a standing order.
+    # How many probes the worker is running, including those without a standing order.
     running: int
 
     def queue(self, work: int, probing: Probing) -> None:
@@ -94,7 +95,7 @@ class Repeater:
         self._probing.remove(number)
         order = self._orders.get(number)
         if order is None or not _is_expected(result, order):
-            # If this worker has found out nothing, the leader orders another probe.
+            # An inconclusive result is not sent, so the leader orders another probe.
             self._return(number, started_s, None if result.is_inconclusive else result)
             return
         took_s = result.took_s or self._clock.now_s() - started_s

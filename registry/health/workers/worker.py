@@ -17,16 +17,17 @@ from registry.health.workers.repeater import Repeater
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
 BURST = 64
-# A result waits so long for those of other probes, so that the leader wakes up once.
+# How long a result waits for further results, so that the leader wakes up only once.
 GATHER_S = 0.025
 # Without results, a report tells the leader that the worker is alive.
 REPORT_EACH_S = 0.5
-# The loop has stood still if it misses two beats.
+# The interval of a timer that detects stalls. The loop counts as stalled if it misses
+# two beats.
 BEAT_S = 0.05
 
 
 class Worker:
-    """The ``Process`` of its repeater. It must be created in a running loop."""
+    """Runs the probes in a worker process. Create it in a running event loop."""
 
     def __init__(self, prober: TableProber, clock: Clock) -> None:
         self._loop = asyncio.get_running_loop()
@@ -41,11 +42,12 @@ class Worker:
         self._report_at_s = inf
         self._beating: asyncio.TimerHandle | None = None
         self._awake_s = time.monotonic()
-        # How long the loop has stood still or was idle altogether.
+        # The total time for which the loop was stalled or idle.
         self._stalled_s = 0.0
         self.running = 0
         self._repeater = Repeater(self, clock)
-        # For the probes of standing orders. The leader's numbers are not negative.
+        # Negative numbers for the probes of standing orders, so that they cannot
+        # collide with the leader's.
         self._own_numbers = count(-1, -1)
 
     async def run(
@@ -89,7 +91,8 @@ class Worker:
             self.report_within(GATHER_S)
 
     async def probe(self, target: ProbeTarget) -> ProbeResult | None:
-        if target.kind == "grpc":  # The import must not use up the time-out.
+        # Import the library first, so that it does not use up the timeout.
+        if target.kind == "grpc":
             await self._prober.load_grpc()
         if self._beating is None:
             self._beat()
@@ -100,7 +103,8 @@ class Worker:
         finally:
             self.running -= 1
         result = replace(result, took_s=self._note_time() - began_s)
-        # A stall takes time from the target even if it ends before the time-out.
+        # A stall shortens the time that the target has to respond, even if the stall
+        # ends before the timeout.
         has_stalled = self._stalled_s - stalled_s > target.timeout_s / 4
         is_valid = result.passed or not (has_stalled or result.is_inconclusive)
         if len(self._backlog) == 1:

@@ -1,4 +1,4 @@
-"""Balancing policies: one file each, and a row in this table. Pure."""
+"""The load balancing strategies. Each has a module, and an entry in ``POLICIES``."""
 
 from collections.abc import Callable
 

@@ -1,20 +1,24 @@
-"""Prefers instances that respond quickly and well. O(log n). Pure.
+"""Prefers instances that respond quickly and without errors. A pick is O(log n).
 
     cost = peak latency x (1 + calls in flight + recent bad calls) ** 3
 
-The latency is Finagle's peak EWMA: it jumps to a higher value, and fades slowly. The
+The latency is Finagle's peak EWMA: it jumps to a higher value, and decays slowly. The
 cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 2015.
 
-The first draw follows the weights, and another instance takes its call only if it is
-much cheaper. Two kinds of instances look cheap without being better, so ``_rivals``
-leaves them out, unless the first draw clearly hangs, is slow or fails:
+Each pick draws three instances. The first draw follows the weights, and another
+instance takes its call only if it is much cheaper. Two kinds of instances look cheap
+without being better, so ``_rivals`` leaves them out, unless the first draw clearly
+hangs, is slow or fails:
 
-- One that refuses calls at once has a low latency, and no calls in flight. A 404 may
-  be a normal response, so only the other instances show if there are too many.
-- A light one has had few calls. So it is idle, and has seen neither peaks nor errors.
+- An instance that refuses calls at once has a low latency, and no calls in flight. A
+  404 may be a normal response, so only a comparison with the other instances shows
+  whether there are too many.
+- An instance with a low weight has had few calls. So it is idle, and has seen neither
+  latency peaks nor errors.
 
-Rejected: two draws, with which two slow instances of five keep a tenth of the calls;
-and a fixed penalty for errors, which hides a slow instance if all have some errors.
+We rejected two draws, because two slow instances out of five would still get a tenth of
+the calls. We also rejected a fixed penalty for errors, which hides a slow instance if
+all instances have some errors.
 """
 
 from bisect import bisect_right
@@ -31,28 +35,34 @@ from registry.selection.balancing.policy import (
 )
 
 DRAWS = 3
-# Latencies and bad calls fade by the factor e in this time.
+# The time constant with which latencies and bad calls decay.
 FADE_S = 10.0
-# The first draw follows the weights. It wins unless it costs so many times more.
+# The first draw wins unless it costs more than this multiple of a rival.
 TOLERANCE = 2.0
-# It is added to each latency, since shorter differences are noise.
+# Added to each latency, so that smaller differences are ignored as noise.
 NOISE_S = 0.005
-# The first draw wins for a trial after this time, and so many calls to the others.
+# The first draw gets a trial call, whatever its cost, if it has had no result for this
+# time and for this many calls to other instances.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
-# A pick without a lease is no known load. So up to this many picks count as calls in
-# flight, until the result of a later one. Their own results may never be reported.
+# An untracked pick adds no known load, and its result may never be reported. So up to
+# this many such picks count as calls in flight, until the result of a later pick
+# arrives.
 MAX_UNREPORTED = 32
-# Without results nothing fades, so all is forgotten after so many further picks.
+# Costs decay only when results arrive. So all records are reset after this many further
+# picks without any result.
 FORGOTTEN_AFTER = 100
-# The success rate is a moving average over about so many calls.
+# The success rate is a moving average over about this many calls.
 RATE_CALLS = 16
-# The rate of bad calls needs more, or a few unlucky ones would override the weights.
+# The rate of bad calls is averaged over more calls. Otherwise a few unlucky calls would
+# override the weights.
 BAD_RATE_CALLS = 32
 # A smaller difference between two rates is noise.
 RATE_NOISE = 0.2
-# The mean latency is that of so many calls. With 8, one outlier overrides the weights.
+# The mean latency is taken over this many calls. With 8, one outlier would override the
+# weights.
 MEAN_CALLS = 16
-# An instance is silent once it has missed so many results, going by its weight.
+# An instance counts as silent once it lacks this many of the results that its weight
+# would predict.
 SILENT_AFTER = 8
 # Below this success rate, an instance refuses nearly all calls.
 MIN_RATE = 0.1
@@ -62,12 +72,14 @@ MIN_RATE = 0.1
 class _Record:
     latency_s: float
     bad: float = 0.0
-    # The time of these two values, and the number of all calls until then.
+    # When ``latency_s`` and ``bad`` were last updated, and the total number of calls at
+    # that time.
     at_s: float = 0.0
     at_call: int = 0
     is_on_trial: bool = False
-    # The share of the calls that were "ok", and the number of calls that it stands for.
-    # One success is assumed, so that a first 404 does not look like refusing all calls.
+    # The share of calls that were "ok", and how many calls that share is based on. It
+    # starts with one assumed success, so that a first 404 does not look like refusing
+    # all calls.
     success_rate: float = 1.0
     rated: int = 1
     bad_rate: float = 0.0
@@ -77,8 +89,9 @@ class _Record:
     picked_s: list[float] = field(default_factory=list)
 
     def is_worse_than(self, other: _Record) -> bool:
-        """True if this one fails more, or its mean is far above the other's peak."""
-        # The other's extra refusals lower its latency, so they must not count as speed.
+        """True if it fails more than ``other``, or is far slower than its peak."""
+        # Refusals are fast, so discount the speed that ``other`` gains by refusing more
+        # calls.
         discount = 1 - max(0.0, self.success_rate - other.success_rate)
         mean_s = sum(self.last_s) / len(self.last_s)
         return (
@@ -157,7 +170,7 @@ class Adaptive(BalancingPolicy):
         return record
 
     def _rivals(self, pool: Pool, load: Load) -> Iterator[int]:
-        """Yield the rank of the first draw, then those that may take its call."""
+        """Yield the rank of the first draw, then the ranks that may take its call."""
         ranks = self._draw(pool)
         yield ranks[0]
         first, *others = [self._record(pool.ids[rank]) for rank in ranks]
@@ -169,12 +182,13 @@ class Adaptive(BalancingPolicy):
         for rank, record in zip(ranks[1:], others, strict=True):
             id, size = pool.ids[rank], pool.weights[rank] / pool.weights[ranks[0]]
             if is_silent or first.is_worse_than(record):
-                # A silent instance may only be busy, so some successes are needed.
+                # The first draw may only be busy, so a rival still needs some
+                # successes.
                 is_rival = record.success_rate >= min(least_rate, MIN_RATE)
             else:
                 is_rival = record.success_rate >= least_rate and (
                     size >= 1
-                    # The first has too much load for its weight.
+                    # The first draw has too much load for its weight.
                     or (calls + first.bad) * size > load(id) + record.bad + 1
                     # Nearly equal weights must act like equal ones.
                     or self._random() < size**3
@@ -189,7 +203,10 @@ class Adaptive(BalancingPolicy):
         return missed > SILENT_AFTER and bool(record.picked_s)
 
     def _begins_trial(self, record: _Record) -> bool:
-        """A high cost would need minutes to fade. A good trial call replaces it."""
+        """True if the instance is due for a trial call, which this begins.
+
+        A high cost would need minutes to decay. A good trial call resets it at once.
+        """
         is_due = (
             self._now_s - record.at_s >= TRIAL_AFTER_S
             and self._calls - record.at_call >= TRIAL_AFTER_CALLS

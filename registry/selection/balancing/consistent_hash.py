@@ -1,4 +1,4 @@
-"""A key gets the same instance on every replica. O(log n), without state. Pure."""
+"""Gives a key the same instance on every replica. O(log n), and stateless."""
 
 from typing import ClassVar
 

@@ -1,25 +1,25 @@
-"""Picks the instance with the fewest calls in flight for its weight. Pure."""
+"""Picks the instance with the fewest calls in flight for its weight."""
 
 from heapq import heapify, heappop, heappush, heapreplace
 
 from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Random
 
-# Entries for each candidate that may be in the heap before stale ones are removed.
+# Stale heap entries are removed once the heap has this many entries per candidate.
 SLACK = 4
 
-# Load / weight, number of its last pick, rank.
+# A heap entry: load / weight, the number of the candidate's last pick, and its rank.
 Entry = tuple[float, int, int]
 
 
 class LeastConnections(BalancingPolicy):
-    """Exact, in amortised O(log n). Among equals, the one picked longest ago is next.
+    """Picks exactly, in amortised O(log n). Ties go to the least recently picked.
 
-    The policy does not hear when a load goes up, as the call begins after the pick. So
-    the load in an entry is the true one or too low, and the top entry is checked before
-    it is picked. ``released`` says when a load goes down.
+    The policy is not notified when a load goes up, because a call begins after its
+    pick. So the load in an entry is either correct or too low, and the top entry is
+    verified before it is picked. ``released`` reports when a load goes down.
 
-    Invariant: ``_entries`` has the valid entry of each rank. The heap has all of them,
-    and stale ones, in all at most ``SLACK`` for each rank.
+    Invariant: ``_entries`` has the valid entry of each rank. The heap has all of these
+    and some stale entries, at most ``SLACK`` per rank in total.
     """
 
     def __init__(self, random: Random) -> None:
@@ -74,7 +74,7 @@ class LeastConnections(BalancingPolicy):
         heapify(self._heap)
 
     def _adopt(self, pool: Pool, load: Load) -> None:
-        """Change to another pool. New candidates queue behind those that wait."""
+        """Switch to another pool. New candidates queue behind the existing ones."""
         count = len(pool.places)
         if self._pool is None:
             first = self._any_rank(pool)

@@ -1,4 +1,4 @@
-"""Picks the less loaded of two random instances. O(log n), without state. Pure.
+"""Picks the less loaded of two random instances. O(log n), without state.
 
 Mitzenmacher, "The power of two choices in randomized load balancing", 2001: the load is
 nearly as even as with the least loaded of all. And replicas that know only their own
@@ -13,9 +13,9 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
 class PowerOfTwoChoices(BalancingPolicy):
     """Draws two by weight, and picks the one with the smaller (load + 1) / weight.
 
-    If neither has a call in flight, as is always so without leases, it picks the one
-    that was drawn first. So the picks follow the weights; the rule alone would never
-    pick the lighter one.
+    If neither has a call in flight, which is always the case with untracked picks, it
+    picks the one that was drawn first. That way the picks follow the weights. The
+    formula alone would never pick the instance with the lower weight.
     """
 
     def pick(self, pool: Pool, *, key: str, load: Load) -> int:

@@ -1,8 +1,8 @@
-"""What all balancing policies share: candidates, pools and the base class. Pure.
+"""What all balancing policies share: candidates, pools and the base class.
 
 A policy object picks from the pools of one service, or one subset of it, as they
-change. Unrelated pools need objects of their own, as each change costs O(n log n) and
-the order of turns carries over. An object is used by one thread.
+change. Unrelated pools need separate policy objects, because each change of pool costs
+O(n log n) and the order of turns carries over. An object is used by one thread.
 
 All policies keep these rules (`tests/unit/registry/selection/balancing/contract.py`
 tests them):
@@ -30,7 +30,7 @@ from registry.selection.balancing.ring import Ring
 Load = Callable[[str], int]
 # Uniform in [0, 1).
 Random = Callable[[], float]
-# What the result of a call means; see ``selection.results``.
+# The classification of a call's result; see ``selection.results``.
 Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
 
 
@@ -47,8 +47,9 @@ class Candidate:
 class Pool:
     """The candidates at one time. Immutable: a changed set is another object.
 
-    Derived data is computed at its first use, and all policies share it. A place is an
-    index into ``candidates``; a rank counts only the candidates that can be picked.
+    Derived data is computed at its first use, and all policies share it. A *place* is
+    an index into ``candidates``. A *rank* is an index among only those candidates that
+    can be picked.
     """
 
     def __init__(self, candidates: Iterable[Candidate]) -> None:
@@ -61,7 +62,7 @@ class Pool:
 
     @cached_property
     def places(self) -> tuple[int, ...]:
-        """The place of each rank."""
+        """For each rank, the candidate's index in ``candidates``."""
         weighty = tuple(
             place
             for place, one in enumerate(self.candidates)
@@ -80,7 +81,7 @@ class Pool:
         weights = tuple([self.candidates[place].weight for place in self.places])
         if 0.0 < weights[0] < math.inf:
             return weights
-        return (1.0,) * len(weights)  # None has a valid weight.
+        return (1.0,) * len(weights)  # No candidate has a valid weight.
 
     @cached_property
     def ranks(self) -> dict[str, int]:
@@ -89,7 +90,7 @@ class Pool:
 
     @cached_property
     def sums(self) -> tuple[float, ...]:
-        """The sum of the weights up to each rank, which is included."""
+        """The cumulative weights: for each rank, the sum up to and including it."""
         return tuple(accumulate(self.weights))
 
     @cached_property
@@ -99,13 +100,13 @@ class Pool:
 
 
 class BalancingPolicy(ABC):
-    """Owned by one thread."""
+    """The base class of balancing strategies. An object is used by one thread."""
 
     # Whether each pick must have a key.
     needs_key: ClassVar[bool] = False
 
     def __init__(self, random: Random) -> None:
-        """``random`` is the only source of chance."""
+        """``random`` is the only source of randomness."""
         self._random = random
 
     @abstractmethod
@@ -116,12 +117,12 @@ class BalancingPolicy(ABC):
         """
 
     def released(self, id: str) -> None:  # noqa: B027  # Most policies need not know.
-        """Take note that a call to a candidate has ended."""
+        """Called when a call to a candidate has ended."""
 
     def measured(  # noqa: B027  # Most policies need not know.
         self, id: str, took_s: float, now_s: float, meaning: Meaning
     ) -> None:
-        """Take the result of a call."""
+        """Called with the result of a call."""
 
     def _any_rank(self, pool: Pool) -> int:
         """Return a random rank to start with, so that replicas start differently."""

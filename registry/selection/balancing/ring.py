@@ -1,4 +1,4 @@
-"""The ring for consistent hashing: a key has the same owner on every replica. Pure.
+"""The ring for consistent hashing: a key has the same owner on every replica.
 
 Multi-probe consistent hashing (Appleton, O'Reilly: "Multi-probe consistent hashing",
 2015): a key is hashed to several probes. It belongs to the id with the point that
@@ -15,9 +15,9 @@ follows most closely after any of them. Two things differ from the paper:
   | 100 points, 1 probe | 1.18 (1.22) | |
 
 - **Weights divide distances.** A key belongs to the id with the smallest distance /
-  weight over all points and probes. That figure of an id depends only on the id, its
-  weight and the key. So when an id comes, goes or changes its weight, keys move only
-  from it or to it. More points for more weight would have to be rounded, and weights
+  weight over all points and probes. That score depends only on the id, its weight and
+  the key. So when an id is added or removed or changes its weight, keys move only from
+  it or to it. More points for more weight would have to be rounded, and weights
   relative to the others would move unrelated keys.
 
 Rejected: rendezvous hashing, which is exact but takes O(n) for each key; Maglev, where
@@ -33,12 +33,13 @@ from struct import Struct
 # Points on the ring for each id. 16 would hardly be more even, and take a third longer
 # to sort.
 POINTS = 12
-# Probes for each key. A digest holds so many 32-bit numbers.
+# Probes per key. One digest holds this many 32-bit numbers.
 PROBES = 16
-# The least weight, relative to the heaviest id: lighter ids get this much, as larger
-# differences make the search long. Only then does one weight influence unrelated keys.
+# The minimum weight, relative to the heaviest id. Lighter ids are raised to it, because
+# larger differences make the search slow. Only in that case does one id's weight affect
+# unrelated keys.
 LIGHTEST = 1 / 16
-# So that a 32-bit position and the number of its id fit in one float, as floats sort
+# This limit lets a 32-bit position and its id's number fit in one float. Floats sort
 # three times as fast as pairs.
 MAX_IDS = 1 << 20
 
@@ -48,7 +49,7 @@ _probes = Struct(f"<{PROBES}I")
 
 
 class Ring:
-    """The points of some ids. Immutable. Takes O(n log n) to make, O(log n) to search.
+    """An immutable hash ring. It takes O(n log n) to build, and O(log n) to search.
 
     Invariant: the owner of a key depends on ids and weights, not on their order.
     """
@@ -57,8 +58,9 @@ class Ring:
         """Raises ValueError for more than ``MAX_IDS``."""
         if len(ids) > MAX_IDS:
             raise ValueError(f"a ring takes {MAX_IDS} ids")
-        # The fraction of a point is the number of its id in sorted order. It names the
-        # id, and decides between equal distances in the same way in every ring.
+        # The fractional part of a point encodes the number of its id in sorted order.
+        # It identifies the id, and breaks ties between equal distances in the same way
+        # in every ring.
         self._order = sorted(range(len(ids)), key=ids.__getitem__)
         points: list[float] = []
         for number, rank in enumerate(self._order):
@@ -66,7 +68,8 @@ class Ring:
             points += [point + mark for point in _hashed(ids[rank], _points)]
         points.sort()
         self._is_even = min(weights) == max(weights)
-        # After the end, the ring continues at its start: for one step, or for a search.
+        # Repeat the first points after the end, so that the ring wraps around. Even
+        # weights need one point, and the weighted search needs all.
         again = points[:1] if self._is_even else points
         self._points = [*points, *[point + _SIZE for point in again], inf]
         self._heaviest = max(weights)

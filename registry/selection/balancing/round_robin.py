@@ -1,4 +1,4 @@
-"""Picks each instance in turn, in the order of the pool. O(1). Pure."""
+"""Picks each instance in turn, in the order of the pool. O(1)."""
 
 from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Random
 

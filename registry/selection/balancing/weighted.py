@@ -1,4 +1,4 @@
-"""Smooth weighted round robin: picks by weight, without runs. O(log n). Pure.
+"""Smooth weighted round robin: picks by weight, without runs. O(log n).
 
 It picks the earliest deadline among the turns that have begun. In virtual time each
 pick takes one unit. A candidate with the share u has a turn every 1/u: its n-th turn
@@ -12,8 +12,8 @@ The EDF schedulers of Envoy and gRPC (A58) use deadlines alone: with one weight 
 and ten weights of 1, they pick the first candidate ten times in a row. Here a candidate
 waits for its turn to begin, so at any time its picks differ from its share by less than
 one (Baruah et al., "Proportionate progress: a notion of fairness in resource
-allocation", 1996). Any k picks in a row hold at most ceil(u * k) + 1 of it. nginx's
-smooth weighted round robin is about as even, but takes O(n).
+allocation", 1996). Any k picks in a row hold at most ceil(u * k) + 1 picks of that
+candidate. nginx's smooth weighted round robin is about as even, but takes O(n).
 
 When the pool changes, each candidate keeps its progress within its turn. The candidates
 that stay share the surplus or deficit of those that left, as in EEVDF (Stoica et al.,
@@ -35,7 +35,7 @@ _ROUNDING = 1e-6
 class Weighted(BalancingPolicy):
     """Invariant: each number (an index of ``_ranks``) is in one of the heaps, once.
 
-    ``_waiting`` is sorted by the begin of the turn, ``_ready`` by its deadline.
+    ``_waiting`` is sorted by the start of the turn, ``_ready`` by its deadline.
     """
 
     def __init__(self, random: Random, rebase_after: int = REBASED) -> None:
@@ -56,8 +56,8 @@ class Weighted(BalancingPolicy):
         self._slot += 1
         self._begin_turns()
         if not self._ready:
-            # With turns cut to _LONGEST, the shares sum up to less than 1. So virtual
-            # time jumps to the next turn.
+            # If turns were capped at _LONGEST, the shares sum to less than 1. So let
+            # virtual time jump to the next turn.
             self._slot = floor(self._waiting[0][0] + _ROUNDING) + 1
             self._begin_turns()
         deadline, number = heappop(self._ready)
@@ -79,8 +79,8 @@ class Weighted(BalancingPolicy):
         total = pool.sums[-1]
         turns = [min(total / pool.weights[rank], _LONGEST) for rank in ranks]
         ahead = [kept.get(pool.ids[rank], 0.0) for rank in ranks]
-        # On the whole they must be neither ahead nor behind, or some would always be
-        # late.
+        # In total, the candidates must be neither ahead nor behind. Otherwise some
+        # would always be late.
         surplus = sum(ahead)
         releases = [
             one * turn - surplus for one, turn in zip(ahead, turns, strict=True)

@@ -1,4 +1,4 @@
-"""The commands that change keys and sessions, as they stand in the log.
+"""The commands that change keys and sessions, as they are stored in the log.
 
 They have the form of the catalog's commands, and their types begin with ``keys.``.
 """
@@ -13,8 +13,8 @@ from registry.state.catalog.commands import Command, decoder_of
 from registry.state.catalog.rules import SchemaOf
 from registry.state.keys.records import Terms
 
-# A command begins with the header of its map, the text "type", and the header of that
-# field's value. Its type stands behind these seven bytes.
+# An encoded command begins with its msgpack map header, the string "type", and the
+# header of that field's value. The command's type follows these seven bytes.
 TYPE_OFFSET, TYPE_PREFIX = 7, b"keys."
 
 
@@ -22,7 +22,8 @@ class Verb(IntEnum):
     """What an operation does. The numbers are a stored format."""
 
     SET = 1
-    # Sets the key if it was last modified at ``position``; with 0, if it is absent.
+    # Sets the key only if it was last modified at ``position``. Position 0 means only
+    # if the key is absent.
     SET_IF = 2
     LOCK = 3
     UNLOCK = 4
@@ -61,7 +62,7 @@ class Operation(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class KeyCommand(Command, frozen=True, gc=False, kw_only=True):
-    """The base of these commands."""
+    """The base class of the commands for keys and sessions."""
 
     schema: int = SchemaOf.keys
 
@@ -86,7 +87,7 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     at_ms: int
     # True opens a ``NodeSession``. It is ignored before schema 13, and for locks.
     ends_with_node: bool = False
-    # As in ``Register``.
+    # See ``Register.uses_reserve``.
     uses_reserve: bool = False
 
 
@@ -102,7 +103,8 @@ class DestroySession(
 ):
     """End a session for a client.
 
-    The session of another client must hold keys, and ``writable`` must cover them all.
+    A client may end another client's session only if that session holds keys, and
+    ``writable`` covers them all.
     """
 
     session_id: str

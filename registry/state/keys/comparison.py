@@ -1,4 +1,4 @@
-"""The keys that two stores do not have in common. Pure."""
+"""Finds the keys that differ between two stores."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,10 @@ from registry.state.keys.store import Store
 
 
 def differences(first: Store, second: Store) -> Iterator[Difference]:
-    """Compare values and flags, but show only sizes. The key stands in ``service``."""
+    """Yield the keys whose value or flags differ, showing sizes but no values.
+
+    Each ``Difference`` has the key in its field ``service``.
+    """
     for key in sorted(first.pairs.keys() | second.pairs.keys()):
         one, other = first.pairs.get(key), second.pairs.get(key)
         if not (one and other and (one.value, one.flags) == (other.value, other.flags)):

@@ -1,19 +1,24 @@
-"""The bounds of keys and sessions. They decide outcomes, so they are not settings."""
+"""The limits of keys and sessions.
+
+They decide the outcomes of log commands, so they must be the same on every replica, and
+are not settings.
+"""
 
 from dataclasses import dataclass
 
 KIB = 1024
 MIB = 1024 * KIB
 
-# The proposer checks these three.
+# The replica that proposes a command checks these three limits.
 MAX_KEY_BYTES = KIB
 MAX_VALUE_BYTES = 512 * KIB
 MAX_OPERATIONS = 128
-# The JSON of a transaction. A body of this size cannot hold a value that is too large.
+# The limit on a transaction's JSON body. A body within it cannot hold a value that is
+# too large.
 MAX_TRANSACTION_BYTES = 512 * KIB
 
-# A shorter lock-delay counts as none. Patroni asks for 1 ms, and its successor would be
-# refused while the leader still removes the delay.
+# A lock-delay up to this long is treated as none. Patroni asks for 1 ms, and its next
+# leader would be refused while our leader is still removing the delay.
 NO_DELAY_UP_TO_S = 0.01
 
 
@@ -22,17 +27,18 @@ class KeyLimits:
     """The bounds of one store. Tests use smaller bounds."""
 
     keys: int = 500_000
-    # Keys, values, the stamps of folders and the keys of lock-delays together.
+    # The total size of all keys, values, folder stamps, and keys in lock-delays.
     size_bytes: int = 512 * MIB
-    # The overhead that each key in a lock-delay counts, even if the key is deleted.
+    # The overhead that is charged for each key in a lock-delay, even if the key is
+    # deleted.
     delayed_key_bytes: int = 100
-    # Ended sessions count until their lock-delay is over.
+    # Ended sessions count towards this limit until their lock-delay is over.
     sessions: int = 100_000
     keys_per_session: int = 1_000
     # The most keys that one command may read or delete by operations on trees.
     touched_keys: int = 10_000
-    # Locks still change hands in a full store. A transaction may use this reserve if it
-    # adds only keys that it locks, and at most ``small_growth_bytes``.
+    # A reserve, so that locks can still change hands in a full store. A transaction may
+    # use it if it adds only keys that it locks, and at most ``small_growth_bytes``.
     reserve_keys: int = 10_000
     reserve_bytes: int = 16 * MIB
     small_growth_bytes: int = 4 * KIB
@@ -44,7 +50,7 @@ class KeyLimits:
         return max(of_keys, -(-100 * self.reserve_bytes // self.size_bytes))
 
     def in_room(self, room_pct: int) -> tuple[int, int]:
-        """Return ``keys`` and ``size_bytes`` for a replica with room for this share."""
+        """Return the limits ``keys`` and ``size_bytes``, scaled to ``room_pct``."""
         return self.keys * room_pct // 100, self.size_bytes * room_pct // 100
 
 

@@ -38,31 +38,34 @@ _FREED_AT_ONCE = 500
 
 
 class KeysListener(ABC):
-    """Follows keys and sessions, under the rules of the catalog's ``Listener``."""
+    """Gets the changes of keys and sessions. The catalog's ``Listener`` rules apply."""
 
     @abstractmethod
     def keys_restored(self) -> None:
-        """A snapshot has replaced the store. No other call says what differs now."""
+        """Called when a snapshot has replaced the store. No changes are listed."""
 
     def keys_changed(self, keys: list[str]) -> None:
-        """After an entry: these keys came, changed or went. Keys may repeat."""
+        """Called after an entry, with the keys that it changed. Keys may repeat."""
         return
 
     def pairs_replaced(self, pairs: list[Pair]) -> None:
-        """After an entry: these pairs were replaced or deleted."""
+        """Called after an entry, with the pairs that it replaced or deleted."""
         return
 
     def sessions_changed(self, session_ids: list[str]) -> None:
-        """After an entry: these sessions began or ended, or their lock-delay ended."""
+        """Called after an entry, with the sessions that it began or ended.
+
+        A session is also listed when its lock-delay ends.
+        """
         return
 
     def transacted(self, ticket: bytes, report: Report) -> None:
-        """Within an entry: a transaction with a ticket has succeeded or failed."""
+        """Called while an entry is applied, for each transaction with a ticket."""
         return
 
 
 class KeysMachine:
-    """Applies commands to ``store``, which is another object after a snapshot."""
+    """Applies commands to ``store``. Restoring a snapshot replaces that object."""
 
     def __init__(
         self,
@@ -71,14 +74,15 @@ class KeysMachine:
     ) -> None:
         self._rules = rules
         self.store = Store(limits)
-        # The share of the limits that fits into this replica's memory. It decides only
-        # through the commands that this replica proposes, so all replicas apply alike.
+        # The percentage of the limits that fits into this replica's memory. It takes
+        # effect only as a field of the commands that this replica proposes, so all
+        # replicas still apply each command in the same way.
         self.room_pct = 100
         self._listeners: list[KeysListener] = []
         self._replaced: Store | None = None
 
     def listen(self, listener: KeysListener) -> None:
-        """Tell a listener of all that happens from now on."""
+        """Notify a listener of all changes from now on."""
         self._listeners.append(listener)
 
     def apply(self, position: int, encoded: bytes) -> bytes:
@@ -123,8 +127,8 @@ class KeysMachine:
 
     def adopt(self, store: Store) -> None:
         """Replace the store by that of a snapshot."""
-        # A reader that has paused may still use the old store. When the last one has
-        # let go, a shallow copy keeps the contents until they are freed in steps.
+        # A paused reader may still use the old store. When the last reader has released
+        # it, a shallow copy keeps its contents until they are freed in steps.
         finalize(self.store, self._free_in_steps, copy(self.store))
         self.store = store
         for listener in self._listeners:

@@ -1,4 +1,4 @@
-"""What the store holds. These types are a stored format: new fields go to the end."""
+"""The records in the key store. They are a stored format: add new fields last."""
 
 from sys import intern
 
@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from registry.model import ServiceId
 from registry.state.catalog.interning import shared_tags
 
-# For ``quotas.memory_model``. The usual terms are part of its size of a session.
+# Size estimates for ``quotas.memory_model``. Its size of a session already includes the
+# usual terms.
 _TEXT_BYTES, _TIE_BYTES, _USUAL_TERMS_BYTES = 70, 400, 400
 
 
@@ -29,7 +30,7 @@ class Pair(Record, frozen=True, gc=False):
     lock_count: int
     # The session that holds the key; empty if the key is not locked.
     session_id: str
-    # Positions in the log.
+    # The log positions of the key's creation and of its last change.
     created_at: int
     modified_at: int
 
@@ -44,7 +45,7 @@ class Pair(Record, frozen=True, gc=False):
 
 
 class Tie(Record, frozen=True, gc=False):
-    """A session ends when this registration, or this check of it, fails or goes."""
+    """A registration or check whose failure or removal ends a session."""
 
     # The id of a registration, or of a machine's record.
     service_id: ServiceId
@@ -55,13 +56,13 @@ class Tie(Record, frozen=True, gc=False):
 
 
 class Terms(Record, frozen=True, gc=False):
-    """What a client has asked of its session."""
+    """The settings that a client has requested for its session."""
 
     # The session ends this long after its last renewal; 0 if it has no TTL.
     lasts_s: float = 0.0
     # After the session's end, its keys cannot be locked for this long.
     lock_delay_s: float = 0.0
-    # At its end, its keys are deleted instead of released.
+    # If true, the session's keys are deleted at its end instead of released.
     deletes_keys: bool = False
     ties: tuple[Tie, ...] = ()
     # The name of the client's token. Empty: every client may use the session.
@@ -83,7 +84,7 @@ class Terms(Record, frozen=True, gc=False):
         return max(0, size_bytes + _TIE_BYTES * len(self.ties) - _USUAL_TERMS_BYTES)
 
     def shared(self) -> Terms:
-        """Return equal terms that share the texts which most sessions repeat."""
+        """Return equal terms with interned strings, since most sessions repeat them."""
         return replace(
             self,
             owner=intern(self.owner),
@@ -99,10 +100,10 @@ class Session(Record, frozen=True, gc=False):
 
     id: str
     terms: Terms
-    # Positions in the log.
+    # The log positions of the session's creation and of its last renewal.
     created_at: int
     renewed_at: int
-    # Wall time, for people.
+    # Wall time, for display only.
     created_ms: int
 
     @property
@@ -111,7 +112,10 @@ class Session(Record, frozen=True, gc=False):
         return bool(self.terms.lasts_s or self.terms.ties)
 
     def may_be_used_by(self, client: str) -> bool:
-        """``client`` is the name of a token, or empty for a client with all rights."""
+        """True if the client may use this session.
+
+        ``client`` is the name of a token, or empty for a client with all permissions.
+        """
         return not client or self.terms.owner in ("", client)
 
 
@@ -126,10 +130,10 @@ class LockDelay(Record, frozen=True, gc=False):
     """The keys of an ended session, which cannot be locked yet."""
 
     session_id: str
-    # The position of the session's end; for a lock, that of its last renewal.
+    # The position of the session's end. For a lock, the position of its last renewal.
     ended_at: int
     lasts_s: float
     keys: tuple[str, ...]
-    # Only for a lock: its last holder, and a ``LockEnd``.
+    # Only for a lock: its last holder, and the ``LockEnd`` that says why it ended.
     former: Session | None = None
     cause: str = ""

@@ -1,4 +1,4 @@
-"""What the commands on sessions do.
+"""Applies the commands for sessions.
 
     open --> renewed, any number of times --> ended --(lock-delay)--> forgotten
 

@@ -1,10 +1,11 @@
-"""How a store stands in a snapshot. The catalog comes first, then locks, then keys.
+"""The snapshot format of a store. The catalog comes first, then locks, then keys.
 
     chunk 1   the header: positions, and how many items follow
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
 
-A store that was never used has no chunks, so older versions can read such a snapshot.
-A backup for a client without the right to keys has only a header, which says so.
+A store that was never used has no chunks, so older versions can read such a snapshot. A
+backup for a client without permission to read keys has only a header, which records
+that the keys were left out.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -63,7 +64,7 @@ class _MixedSessions(_Sessions, frozen=True, tag="mixed_sessions"):
 
 
 class _Delays(_Items, frozen=True, tag="lock_delays"):
-    # A delay with many keys is cut into several items, which follow each other.
+    # A delay with many keys is split into several consecutive items.
     items: list[LockDelay]
 
 
@@ -90,7 +91,8 @@ def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
         return iter(())
     kind = _LocksHeader if of_locks else _Header
     header = kind(store.keys_changed_at, store.sessions_changed_at, _counts(store))
-    # The order of insertion is the same on every replica, and far quicker to copy.
+    # Use insertion order, which is the same on every replica and far quicker to copy
+    # than sorted order.
     stamps = cast(dict[str, int], store.stamps)
     return _chunks(
         header,
@@ -102,7 +104,7 @@ def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
 
 
 def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the chunks of a whole snapshot, with a mark in place of the keys."""
+    """Yield a whole snapshot's chunks, with only a header in place of the keys."""
     for chunk in chunks:
         if is_first(chunk):
             header = msgspec.msgpack.decode(chunk, type=_Header)
@@ -163,7 +165,7 @@ def _cut[T](
     items: Iterator[T],
     size: Callable[[T], int],
 ) -> Iterator[bytes]:
-    """Yield chunks. They are cut before the encoding, as values may be large."""
+    """Yield chunks. Split the items before encoding, as values may be large."""
     some: list[T] = []
     size_bytes = 0
     for item in items:

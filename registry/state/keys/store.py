@@ -1,14 +1,16 @@
 """The state of keys and sessions, with the positions that blocking reads compare.
 
-The position of an answer must grow with each change of that answer, also by a delete.
-A tombstone for each deleted key would need a clean-up, so folders get stamps instead:
+The position of a response must grow with each change of that response, including a
+delete. A tombstone for each deleted key would need a cleanup, so deletes are recorded
+as *stamps* on folders instead. A stamp is the position of a delete.
 
-1. A delete stamps its position on the deepest folder above the key that still has
-   keys. The root, which is the empty text, always counts as such a folder.
-2. A folder's stamp goes with its last key. That delete stamps a folder further up.
-3. The position of a tree is the highest of its keys, of the stamps within it, and of
-   the stamp of the folder in which its prefix ends.
-4. An empty answer has the highest stamp above it.
+1. A delete stamps the deepest folder above the key that still has keys. The root, which
+   is the empty string, always counts as such a folder.
+2. A folder's stamp is removed with its last key. That delete stamps a folder further
+   up.
+3. The position of a tree is the highest among its keys, the stamps within it, and the
+   stamp of the folder in which its prefix ends.
+4. The position of an absent key or an empty tree is the highest stamp above it.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,7 +24,8 @@ from sortedcontainers import SortedDict, SortedKeyList
 from registry.state.keys.limits import KeyLimits
 from registry.state.keys.records import LockDelay, Pair, Session
 
-# The position of all answers of a store that was never used. Clients take 0 for "none".
+# The position of every response from a store that was never used. It is not 0, because
+# clients read 0 as "no position".
 NEVER_CHANGED = 1
 ROOT = ""
 
@@ -31,22 +34,23 @@ _HALF_OPEN = (True, False)
 
 
 class Store:
-    """Only the machine's handlers change it. Readers may keep its immutable records.
+    """Holds keys and sessions. Only the state machine changes it.
 
-    Invariants: ``held`` has exactly the keys whose pair names a session, and that
-    session is in ``sessions``. ``delayed`` has exactly the keys of ``delays``.
+    Its records are immutable, so readers may keep them. Invariants: ``held`` has
+    exactly the keys whose pair names a session, and that session is in ``sessions``.
+    ``delayed`` has exactly the keys of ``delays``.
     """
 
     def __init__(self, limits: KeyLimits) -> None:
         self.limits = limits
         self.pairs: dict[str, Pair] = {}
-        # Code points sort like the bytes of UTF-8.
+        # Sorting by code point gives the same order as sorting by UTF-8 bytes.
         self._sorted = SortedKeyList(key=attrgetter("key"))
         self.stamps: SortedDict[str, int] = SortedDict()
         self.size_bytes = 0
         # Oldest first.
         self.sessions: dict[str, Session] = {}
-        # The sum of their ``Terms.extra_bytes``. No command reads it.
+        # The sum of all sessions' ``Terms.extra_bytes``. No command reads it.
         self.terms_bytes = 0
         # The keys that each session holds, if it holds any.
         self.held: dict[str, set[str]] = {}
@@ -54,7 +58,7 @@ class Store:
         self.delayed: set[str] = set()
         # The positions of the last change of any key, and of the list of sessions.
         self.keys_changed_at = self.sessions_changed_at = NEVER_CHANGED
-        # What the present log entry has changed, for the listeners.
+        # What the current log entry has changed, for the listeners.
         self.changed_keys: list[str] = []
         self.changed_sessions: list[str] = []
         self.replaced_pairs: list[Pair] = []
@@ -72,7 +76,7 @@ class Store:
     # -- reading
 
     def walk(self, prefix: str, start: str = "") -> Iterator[Pair]:
-        """Iterate over a tree from ``start``, in order. The caller must not pause."""
+        """Iterate over a tree from ``start``, in order. Do not await meanwhile."""
         return self._sorted.irange_key(max(prefix, start), _after(prefix), _HALF_OPEN)
 
     def count(self, prefix: str) -> int:
@@ -90,7 +94,7 @@ class Store:
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
 
     def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:
-        """Yield the highest of each ``step`` stamps of a tree. The caller may pause."""
+        """Yield the highest of every ``step`` stamps in a tree. Awaiting is safe."""
         stamps, start, end = self.stamps, prefix, _after(prefix)
         while folders := list(islice(stamps.irange(start, end, _HALF_OPEN), step)):
             yield max(map(stamps.__getitem__, folders))
@@ -131,7 +135,7 @@ class Store:
     def _stamp_above(self, folder: str, position: int) -> str:
         """Follow rules 1 and 2 for a folder that has lost a key.
 
-        Return the topmost folder that has no keys left; empty: there is none.
+        Return the topmost folder that has no keys left, or '' if there is none.
         """
         neighbours = (
             next(self._sorted.irange_key(max_key=folder, reverse=True), None),
@@ -176,7 +180,7 @@ class Store:
         return list(self._sorted)
 
     def load_pair(self, pair: Pair) -> None:
-        """Add a key that is absent, without announcing it."""
+        """Add a key that is absent, without notifying listeners."""
         self.pairs[pair.key] = pair
         self._sorted.add(pair)
         self.size_bytes += pair.size_bytes
@@ -184,7 +188,7 @@ class Store:
             self.held.setdefault(pair.session_id, set()).add(pair.key)
 
     def load_session(self, session: Session) -> None:
-        """Add a session that is absent, without announcing it."""
+        """Add a session that is absent, without notifying listeners."""
         self.sessions[session.id] = session
         self.terms_bytes += session.terms.extra_bytes
 

@@ -1,8 +1,8 @@
-"""What each operation on keys does. A transaction takes effect whole, or not at all.
+"""Applies transactions on keys. Each takes effect entirely, or not at all.
 
-The operations work on a draft, which lies over the store, so each sees the earlier
-ones. The store changes only after all have succeeded. A transaction that only reads
-uses the same code, without the log.
+The operations work on a draft, which overlays the store, so each operation sees the
+effects of the earlier ones. The store changes only after all have succeeded. A
+transaction that only reads uses the same code, without the log.
 """
 
 from collections import Counter
@@ -18,7 +18,7 @@ from registry.state.keys.store import Store
 
 
 class Failure(msgspec.Struct, frozen=True, gc=False):
-    """An operation that has failed, and the key as it found it."""
+    """A failed operation: its index, its error code, and the key's pair at the time."""
 
     place: int
     code: Code
@@ -31,7 +31,8 @@ class Report(msgspec.Struct):
     # The code of the first failure, or of a limit that the transaction has exceeded.
     code: Code
     failures: list[Failure]
-    # Each pair with the verb that has read or written it. They count only with OK.
+    # Each pair, with the verb that has read or written it. Valid only if the code is
+    # OK.
     results: list[tuple[Verb, Pair]]
 
 
@@ -42,7 +43,7 @@ def transact(
     client: str = "",
     room_pct: int = 100,
 ) -> Report:
-    """Carry out operations. ``client`` is as in ``Session.may_be_used_by``."""
+    """Carry out operations. For ``client``, see ``Session.may_be_used_by``."""
     draft, failures = _Draft(store, position, client), []
     for place, operation in enumerate(operations):
         found = draft.get(operation.key)
@@ -60,7 +61,10 @@ def transact(
 
 
 class _Draft:
-    """The changes of one transaction. Its rules return None, or why they fail."""
+    """The pending changes of a transaction.
+
+    Each rule returns None, or an error code.
+    """
 
     __slots__ = ("_client", "_position", "_store", "_touched", "changes", "results")
 
@@ -103,7 +107,7 @@ class _Draft:
             )
         self.results.append((op.verb, found))
 
-    # -- the rules
+    # -- the rules, one for each verb
 
     def set(self, op: Operation, found: Pair | None) -> Code | None:
         """Locks are advisory: a plain write keeps the holder."""
@@ -190,10 +194,10 @@ class _Draft:
     def check_absent(self, _op: Operation, found: Pair | None) -> Code | None:
         return None if found is None else Code.KEY_EXISTS
 
-    # -- the end
+    # -- finishing the transaction
 
     def exceeded_limit(self, room_pct: int) -> Code | None:
-        """Return the limit that forbids the changes. No limit forbids shrinking."""
+        """Return the limit that the changes exceed. Shrinking is always allowed."""
         store, limits = self._store, self._store.limits
         more_keys = more_bytes = 0
         adds_unlocked = False

@@ -1,1 +1,1 @@
-"""Our own locks and elections. They are sessions, in a store of their own. Pure."""
+"""A pure state machine for native locks and elections, stored as sessions."""

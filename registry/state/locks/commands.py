@@ -1,4 +1,4 @@
-"""The commands that change locks, as they stand in the log.
+"""The commands that change locks, as they are stored in the log.
 
 Their types begin with ``locks.``. The id of a lock's session is the name of the lock.
 """
@@ -29,7 +29,7 @@ class RenewLock(RenewSession, frozen=True, gc=False, tag="locks.renew", kw_only=
 
 
 class ReleaseLock(KeyCommand, frozen=True, gc=False, tag="locks.release", kw_only=True):
-    """The owner has stopped its work, so the lock may pass on at once."""
+    """The owner has stopped its work, so another may take the lock at once."""
 
     name: str
     owner: str
@@ -49,7 +49,8 @@ class ExpireLocks(
 ):
     """The leader ends locks and their delays.
 
-    Names are used again, so this must not touch a grant after the index ``seen``.
+    Lock names are reused, so this command must not touch a grant that was made after
+    the index ``seen``.
     """
 
     seen: int

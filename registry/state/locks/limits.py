@@ -1,9 +1,14 @@
-"""The bounds and names of locks. They decide outcomes, so they are not settings."""
+"""The limits and names of locks.
+
+They decide the outcomes of log commands, so they must be the same on every replica, and
+are not settings.
+"""
 
 from registry.model import ServiceName
 
 MIN_TTL_S, DEFAULT_TTL_S = 2.0, 15.0
-# A restored cluster does not know the last grants, so it grants nothing for this long.
+# The longest TTL. A restored cluster does not know the last grants, so it grants
+# nothing for this long.
 MAX_TTL_S = 60.0
 # The most locks that are held or delayed. Elections count, but are never refused.
 MAX_LOCKS = 20_000

@@ -1,15 +1,15 @@
-"""What the commands on locks do. Same log, same state (I1).
+"""Applies the commands for locks. Same log, same state (I1).
 
     free --take--> held --release, or no renewal for a TTL--> free
                     |
                     +--broken, or its instance is not listed--> delayed --> free
 
-A lock is a session whose id is the lock's name, and whose position is the fence. Its
-store is not that of the keys, so no path of Consul can reach it.
+A lock is a session whose id is the lock's name, and whose position is the fence. Locks
+have a separate store from the keys, so Consul's API cannot reach them.
 
-K1  A lock passes on only after its holder has released it, or a full TTL after the
-    holder's last renewal. So a delay is the rest of the TTL.
-K2  Fences only grow, as positions do, also across a restore.
+K1  A lock gets a new holder only after its holder has released it, or a full TTL after
+    the holder's last renewal. So a delay lasts for the rest of the TTL.
+K2  Fences only grow, as positions do, even across a restore.
 """
 
 from collections.abc import Callable
@@ -57,11 +57,12 @@ class LocksMachine(KeysMachine):
         self.max_ttl_s = MAX_TTL_S
         self._catalog = catalog
         self._state = state
-        # Called while an entry is applied: with None for a grant, or with why it ends.
+        # Called while an entry is applied, when a lock is granted (with None) or ends
+        # (with the cause).
         self.observe: Callable[[Session, LockEnd | None, When], None] = lambda *_: None
 
     def delay_of(self, name: str) -> LockDelay | None:
-        """Return what keeps a lock without a holder from being granted."""
+        """Return the delay that keeps a lock from being granted, if there is one."""
         return self.store.delays.get(EVERY_LOCK) or self.store.delays.get(name)
 
     def obstacle(self, command: TakeLock) -> Code | None:
@@ -99,7 +100,7 @@ class LocksMachine(KeysMachine):
         return outcomes.encode(Outcome(code))
 
     def end_moved_leads(self) -> None:
-        """Call this after a command of the catalog that has moved a leader."""
+        """End the locks of elected instances that a catalog command has moved."""
         moved = self._state().elections.moved
         while moved:
             service, when = moved.pop()
@@ -134,7 +135,7 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _release(self, when: When, command: ReleaseLock) -> Code:
-        """A holder that is no longer listed can shorten its delay, too."""
+        """Release a lock. A holder that was unlisted can also end its delay."""
         held = self.store.sessions.get(command.name)
         if held is not None and held.terms.owner == command.owner:
             self._end(held, LockEnd.RELEASED, when)
@@ -148,7 +149,7 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _break(self, when: When, command: BreakLock) -> Code:
-        """After a break the whole TTL passes, even if the grant has ended already."""
+        """Break a lock. The whole TTL must then pass, even if the grant has ended."""
         store, name = self.store, command.name
         held = store.sessions.get(name)
         if held is not None and held.created_at == command.fence:

@@ -9,9 +9,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-# The life of an authority, and of the chart's certificates, which nothing renews.
+# The lifetime of an authority, and of the Helm chart's certificates, which are never
+# renewed.
 LIFETIME = timedelta(days=3650)
-# For nodes whose clocks are behind.
+# Certificates are backdated by this much, for nodes whose clocks are behind.
 VALID_SINCE = timedelta(hours=1)
 CERTIFICATE, KEY, AUTHORITY = "tls.crt", "tls.key", "ca.crt"
 
@@ -19,7 +20,7 @@ Files = Mapping[str, bytes]
 
 
 def new_authority(name: str) -> Files:
-    """Return an authority that has signed itself."""
+    """Return a new self-signed certificate authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = (
         _builder(name, key, is_authority=True)
@@ -31,7 +32,7 @@ def new_authority(name: str) -> Files:
 
 
 def issue(authority: Files, name: str, hosts: Sequence[str]) -> Files:
-    """Return a certificate for DNS names and IP addresses. It ends with its authority.
+    """Return a certificate for these hosts, which expires with its authority.
 
     Raises ValueError if the authority cannot sign.
     """
@@ -81,7 +82,7 @@ def missing_hosts(files: Files, hosts: Sequence[str]) -> list[str]:
 
 
 def alternative_names(certificate: x509.Certificate) -> list[x509.GeneralName]:
-    """Return the names and addresses for which a certificate holds."""
+    """Return the names and addresses for which a certificate is valid."""
     return [
         name
         for extension in certificate.extensions

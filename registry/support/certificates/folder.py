@@ -5,8 +5,9 @@
     old-ca.key      the former ca.key, after a change
     ID.pem, ID.key  the certificate and the key of a replica
 
-A file is a replica's certificate if an authority in ca.pem has signed it, and it holds
-its own file name as a DNS name. Other certificates are never replaced.
+A file is a replica's certificate if an authority in ca.pem has signed it, and one of
+its DNS names equals its file name without the suffix. Other certificates are never
+replaced.
 """
 
 import os
@@ -61,7 +62,7 @@ class Folder:
                 self.other_files.append(file.name)
 
     def create(self, hosts: Mapping[str, Sequence[str]], life: timedelta) -> None:
-        """Give each id a certificate with these hosts, and with those that it has."""
+        """Give each id a certificate for these hosts, plus the names it has already."""
         self._require_free(list(hosts))
         names = {one: alternative_names(held) for one, held in self.replicas.items()}
         for node_id, own in hosts.items():
@@ -96,7 +97,7 @@ class Folder:
             self._sign(node_id, alternative_names(former), life)
 
     def add_authority(self) -> None:
-        """Let a new authority sign. The former one may have expired or lost its key."""
+        """Create a new signing authority. The old one may be expired or keyless."""
         self._require_authority()
         signer = self._owner_of_key()
         if signer and _has_signed(signer, signer) and len(self.authorities) > 1:
@@ -109,7 +110,7 @@ class Folder:
         self._make_authority()
 
     def remove_old_authority(self) -> None:
-        """Trust only the authority that signs, once it has signed for all replicas."""
+        """Trust only the signing authority, once it has signed for all replicas."""
         signer = self._signer()
         if len(self.authorities) == 1 or not _has_signed(signer, signer):
             return  # An intermediate authority needs the others.
@@ -122,7 +123,7 @@ class Folder:
         self._changed[CA_PEM] = signer.public_bytes(Encoding.PEM)
 
     def describe(self, node_id: str) -> str:
-        """Return the end and the names of a replica's certificate."""
+        """Return the expiry date and the names of a replica's certificate."""
         certificate = self.replicas[node_id]
         names = [str(name.value) for name in alternative_names(certificate)]
         return f"valid until {_last_day(certificate)} for {listed(names)}"
@@ -176,7 +177,8 @@ class Folder:
             )
 
     def _owner_of_key(self) -> x509.Certificate | None:
-        # An authority that was signed again may stand beside its former certificate.
+        # If an authority was signed again, the file may also have its former
+        # certificate.
         owners = [a for a in self.authorities if _is_key_of(a, self._read(CA_KEY))]
         return max(owners, key=lambda one: one.not_valid_after_utc, default=None)
 

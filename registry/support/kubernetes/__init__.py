@@ -1,1 +1,1 @@
-"""What the registry asks of the Kubernetes cluster in which it runs."""
+"""Calls to the API of the Kubernetes cluster in which the registry runs."""

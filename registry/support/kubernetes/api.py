@@ -1,4 +1,4 @@
-"""Asks the API server about objects in a pod's namespace."""
+"""Sends requests about objects in a pod's namespace to the Kubernetes API server."""
 
 import http.client
 import time
@@ -15,12 +15,12 @@ ANSWER_S = 10.0
 # A new pod's network, and a new role, may take a moment to work.
 RETRY_FOR_S = 30.0
 PAUSE_S = 1.0
-# A secret holds at most 1 MiB.
+# A secret holds at most 1 MiB, so its response fits within this limit.
 MAX_ANSWER_BYTES = 4 * 1024 * 1024
 
 
 class ApiFailed(Exception):
-    """The API server has refused, or did not answer."""
+    """The API server refused the request, or did not respond."""
 
 
 class _Refusal(msgspec.Struct):
@@ -38,9 +38,10 @@ class Api:
     def ask[T](
         self, method: str, path: str, kind: type[T], body: object = None
     ) -> T | None:
-        """Return the object; None if it is missing, or if a POST finds that it exists.
+        """Send a request, and return the object in the response.
 
-        ``path`` begins after the namespace. Raises ApiFailed.
+        Returns None if the object is missing, or if a POST finds that it already
+        exists. ``path`` begins after the namespace. Raises ApiFailed.
         """
         none_if = HTTPStatus.CONFLICT if method == "POST" else HTTPStatus.NOT_FOUND
         ends_s = time.monotonic() + self.retry_for_s

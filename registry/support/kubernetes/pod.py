@@ -9,18 +9,19 @@ from typing import Self
 from registry.support.outbound import client_tls
 
 ACCOUNT_FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-# The chart gives each replica a hash of its pod template. `GET /ready` repeats the
-# request's header if it has that hash. It never tells the hash, as settings with
-# passwords are part of it.
+# The Helm chart gives each replica a hash of its pod template. `GET /ready` echoes the
+# request's header if the header has that hash. It never reveals the hash, because the
+# hash covers settings with passwords.
 REVISION_VARIABLE = "CHART_REVISION"
 REVISION_HEADER = "X-Registry-Revision"
 
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """The methods read their files each time, as the kubelet renews them.
+    """A pod's access to the API server.
 
-    They raise OSError if the pod does not mount its ServiceAccount's token.
+    The methods read their files each time, as the kubelet renews them. They raise
+    OSError if the pod does not mount its ServiceAccount's token.
     """
 
     api_url: str

@@ -12,7 +12,7 @@ from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
 
 RUN_S = 60.0
-# Longer than a replica's grace period.
+# How long to wait for a pod's deletion. It is longer than a replica's grace period.
 DELETE_S = 120.0
 PAUSE_S = 0.2
 MAX_OUTPUT_BYTES = 1024 * 1024
@@ -27,7 +27,7 @@ class _Result(msgspec.Struct):
 
 
 class Pods:
-    """The methods raise ApiFailed."""
+    """The pods in our namespace. The methods raise ApiFailed."""
 
     def __init__(self, own: Pod) -> None:
         self._own = own

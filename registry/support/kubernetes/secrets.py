@@ -15,12 +15,12 @@ class _Secret(msgspec.Struct):
 
 
 class Secrets:
-    """The methods raise ApiFailed."""
+    """The secrets in our namespace. The methods raise ApiFailed."""
 
     def __init__(
         self, pod: Pod, labels: Mapping[str, str], retry_for_s: float = RETRY_FOR_S
     ) -> None:
-        """``labels``: those of new secrets."""
+        """``labels`` are put on each new secret."""
         self._api = Api(pod, retry_for_s=retry_for_s)
         self._labels = labels
 
@@ -30,7 +30,7 @@ class Secrets:
         return None if found is None else found.data
 
     def create(self, name: str, files: Mapping[str, bytes]) -> Mapping[str, bytes]:
-        """Return the files of the secret: other ones if it was created meanwhile."""
+        """Create a secret and return its files, or those of an existing secret."""
         secret = {
             "metadata": {"name": name, "labels": self._labels},
             "type": "kubernetes.io/tls" if "tls.crt" in files else "Opaque",

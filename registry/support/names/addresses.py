@@ -1,4 +1,4 @@
-"""Addresses are compared by value: one address can be written in several ways. Pure."""
+"""Parses and normalizes addresses, so that all spellings of one compare equal."""
 
 import ipaddress
 import re
@@ -6,10 +6,12 @@ from collections.abc import Mapping
 from enum import StrEnum
 from functools import lru_cache
 
-# Enough for all IPv6 hosts that are busy at one time.
+# The cache size for canonical IPv6 hosts. It is enough for all that are busy at one
+# time.
 MAX_REMEMBERED = 4_096
-# In a report, the instance of a call that found none. It is no valid id or address, so
-# it counts for no breaker, and replicas of every version accept it.
+# Stands for the instance in the report of a call that found no instance. It is not a
+# valid id or address, so it affects no breaker, and replicas of every version accept
+# it.
 NO_INSTANCE = "(none)"
 HTTPS_PORT = 443
 # Istio's sidecar passes on the connections of other machines from these addresses.
@@ -19,7 +21,7 @@ _PORT_DIGITS = 5
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 
 # Every way to write 0.0.0.0 that the system's resolver accepts, such as 0 and 0x0, and
-# the signs that web servers print instead of it.
+# the symbols that web servers print instead of it.
 _WILDCARD = re.compile(r"(?:0x)?0+(?:\.(?:0x)?0+){0,3}|::|\*|\+")
 _LOOPBACK = re.compile(
     r"localhost\.?|::1|127(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])){3}"
@@ -37,10 +39,9 @@ class AppProtocol(StrEnum):
 def canonical_host(host: str) -> str:
     """Return the one text that stands for all spellings of a host.
 
-    Names and addresses do not differ by letter case, and brackets belong to URLs. An
-    IPv6 address gets its shortest form (RFC 5952), or that of the IPv4 address that is
-    mapped into it. A dot at the end of a name stays: it tells resolvers not to try
-    their search domains.
+    Letter case is ignored, and the brackets of URLs are removed. An IPv6 address gets
+    its shortest form (RFC 5952), or that of the IPv4 address that is mapped into it. A
+    dot at the end of a name stays: it tells resolvers not to try their search domains.
 
     The text is stored by all replicas, so it must not depend on the machine or the
     release of Python.
@@ -62,15 +63,15 @@ def _canonical_ipv6(host: str) -> str:
 
 
 def is_wildcard(host: str) -> bool:
-    """Tell if a server that listens there accepts connections to all its addresses.
+    """True for a listen address that means "all addresses", such as 0.0.0.0.
 
-    Nobody can call it there: the address does not say which machine it is.
+    No caller can use such an address, because it does not identify a machine.
     """
     return _WILDCARD.fullmatch(canonical_host(host)) is not None
 
 
 def is_loopback(host: str) -> bool:
-    """Tell if connections to the host certainly stay on this machine."""
+    """True if connections to the host certainly stay on this machine."""
     return _LOOPBACK.fullmatch(canonical_host(host)) is not None
 
 
@@ -99,7 +100,7 @@ def split_host_port(text: str) -> tuple[str, int] | None:
 
 
 def scheme_at(port: int, metadata: Mapping[str, object], known_url: str) -> str:
-    """The metadata decides, then a URL of that port, then the port's number."""
+    """Return "http" or "https", by the metadata, else a known URL, else the port."""
     if metadata:
         for name in ("scheme", "protocol"):
             said = str(metadata.get(name, "")).strip().lower()

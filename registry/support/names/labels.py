@@ -1,20 +1,22 @@
-"""The labels of an instance: short texts by which callers choose it. Pure.
+"""The labels of an instance: short texts by which callers choose it.
 
 A row of ``LABELS`` makes a label a field of registrations, a filter of lists and picks,
-a field of answers, a key in Consul's and Eureka's metadata, and an option and a column
-of the command line. `docs/internals/development.md` lists what else a new label needs.
+a field of responses, a key in Consul's and Eureka's metadata, and an option and a
+column of the command line. `docs/internals/development.md` lists what else a new label
+needs.
 """
 
 from typing import NamedTuple
 
 
 class Label(NamedTuple):
-    """One label. Registrations have an attribute of this name; empty: not set."""
+    """One label. Registrations have an attribute of this name, empty if not set."""
 
     name: str
     # The help of its option in `registry register` and `registry run`.
     about: str
-    # What other software calls it. A query that has such an option gets a suggestion.
+    # The names that other software uses for it. A query with such an option gets a
+    # suggestion.
     other_words: tuple[str, ...] = ()
 
 
@@ -24,7 +26,8 @@ ZONE = Label(
     "The instance's zone; callers can prefer their own.",
     ("datacenter", "dc", "region"),
 )
-# These only describe an instance, and filter in lists and picks alike.
+# These labels have no special meaning: they are ordinary filters in both lists and
+# picks.
 PLAIN_LABELS = (Label("version", "The instance's version, shown to clients."),)
 LABELS = (ZONE, *PLAIN_LABELS)
 

@@ -1,13 +1,13 @@
-"""The tag that the elected instance of a service has. Pure."""
+"""The tag that the elected instance of a service has."""
 
 LEADER = "leader"
 
 
 def without_leader_tag(tags: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the tags that an election leaves alone."""
+    """Return the tags without the leader tag, in any letter case."""
     return tuple([tag for tag in tags if not is_leader_tag(tag)])
 
 
 def is_leader_tag(tag: str) -> bool:
-    """Consul's API and DNS ignore the letter case of tags."""
+    """True for the leader tag in any letter case, which Consul's API and DNS ignore."""
     return tag.lower() == LEADER

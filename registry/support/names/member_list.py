@@ -1,11 +1,11 @@
-"""The text by which replicas tell their clients where the members are. Pure.
+"""The HTTP header in which replicas send the members' addresses to clients.
 
     request:   X-Registry-Members: 1c9d70e2
     response:  X-Registry-Members: 5f3a9c1e77b0 https://a:8100 https://b:8100
 
-A request has the tag of the text that the client knows, like an ETag. The response has
-the header only if the text has changed, so a client follows the members without any
-request of its own.
+A request carries a hash of the list that the client knows, like an ETag. The response
+has the header only if the list has changed. So a client keeps track of the members
+without any extra request.
 """
 
 import zlib
@@ -17,7 +17,7 @@ BUSY_HEADER = "X-Registry-Busy"
 
 
 def member_list(cluster_id: str, urls: Iterable[str]) -> str:
-    """Return the text; empty if the cluster has no id yet.
+    """Return the header's value, or '' if the cluster has no id yet.
 
     >>> member_list("5f3a", ["http://b:8100", "", "http://a:8100"])
     '5f3a http://a:8100 http://b:8100'
@@ -27,5 +27,5 @@ def member_list(cluster_id: str, urls: Iterable[str]) -> str:
 
 
 def tag_of(text: str) -> str:
-    """Return what a client that knows this text sends."""
+    """Return the hash that a client sends if it has this member list."""
     return f"{zlib.crc32(text.encode(errors='replace')):08x}"

@@ -1,4 +1,4 @@
-"""The part of all services that some patterns match, for filtering long lists. Pure."""
+"""The set of services that some patterns match, for filtering long lists quickly."""
 
 from bisect import bisect_right
 from collections.abc import Iterable
@@ -10,9 +10,10 @@ from registry.support.names.remote_names import remote_name
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A part that has ``shop`` also has ``shop@west``, as rights do."""
+    """A set of service names. As in permissions, ``shop`` includes ``shop@west``."""
 
-    # Sorted, and none begins with another. The name `shop` is the prefix `shop@`.
+    # Sorted, and no prefix begins with another. The exact name `shop` is stored as the
+    # prefix `shop@`.
     prefixes: tuple[str, ...]
 
     @classmethod

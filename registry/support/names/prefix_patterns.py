@@ -1,4 +1,4 @@
-"""The patterns with which rights and links list services, locks and keys. Pure.
+"""The patterns with which permissions and links select services, locks and keys.
 
     shop     only this name
     shop*    every name that begins with `shop`
@@ -19,7 +19,7 @@ def prefix_of(pattern: str) -> str | None:
 def matches(patterns: Iterable[str], name: str) -> bool:
     """True if a pattern matches the name.
 
-    The name may be a pattern, too. Then all of its names must match.
+    The name may be a pattern, too. Then every name that it covers must match.
     """
     for one in patterns:  # A generator would take three times as long.
         if one in ("*", name) or (one[-1:] == "*" and name.startswith(one[:-1])):

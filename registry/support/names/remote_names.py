@@ -1,4 +1,4 @@
-"""The names of what a link has copied from another datacenter. Pure.
+"""The names of the services and ids that a link copies from another datacenter.
 
     shop@west     the service `shop` of the datacenter `west`
     web-1@west    the id of one of its instances
@@ -19,9 +19,9 @@ DATACENTER_RULE = "must have 1 to 63 lower-case letters, digits, - and _"
 MAX_SUFFIX_LENGTH = len(MARK) + 63
 # The ``kind`` in the reports of a link.
 LINK_KIND = "datacenter"
-# What may follow the pattern of a name or an id.
+# The regex for the optional `@datacenter` suffix of a name or an id.
 SUFFIX_PATTERN = rf"(?:{MARK}{DATACENTER_PATTERN})?"
-# In the datacenters that a read asks for: all of them.
+# The wildcard with which a read asks for all datacenters.
 ALL_DATACENTERS = "*"
 
 
@@ -41,12 +41,12 @@ def remote_name(name: str, datacenter: str) -> ServiceName:
 
 
 def plain_name(name: str) -> ServiceName:
-    """Return a name or an id as its own datacenter has it."""
+    """Return a name or an id without its `@datacenter` suffix."""
     return ServiceName(name.partition(MARK)[0])
 
 
 def datacenter_of(name: str) -> str:
-    """Return the datacenter of a service, an id or a sync; empty: it is ours."""
+    """Return the datacenter of a service, an id or a sync, or '' if it is local."""
     return name.partition(MARK)[2]
 
 

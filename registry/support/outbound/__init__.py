@@ -1,1 +1,1 @@
-"""What every request to another server needs: TLS, and a bound on the answer."""
+"""What every request to another server needs: TLS, and a limit on the response."""

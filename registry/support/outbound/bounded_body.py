@@ -1,4 +1,4 @@
-"""Reads the body of another server's answer, without letting it fill our memory."""
+"""Reads another server's response body, without letting it fill our memory."""
 
 from collections.abc import AsyncIterable
 

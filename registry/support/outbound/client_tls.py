@@ -1,17 +1,18 @@
-"""Makes the TLS context of every client, so that all verify alike on every Python.
+"""Creates all clients' TLS contexts, so that they verify alike on every Python.
 
-Python 3.13 changed two defaults. We take the choice that accepts more in both, so a
+Python 3.13 changed two defaults. For both we take the more permissive choice, so a
 certificate that works with one Python works with all:
 
-- Each certificate among the trusted ones may end a chain, not only a root. Go and curl
-  do the same, and the `ca.crt` of many Kubernetes clusters is an intermediate.
+- Any trusted certificate may end a chain, not only a root. Go and curl do the same, and
+  the `ca.crt` of many Kubernetes clusters is an intermediate.
 - OpenSSL's strict checks are off. They refuse authorities without `keyUsage` or key
-  identifiers, which old clusters have and earlier versions of our manual made.
+  identifiers. Old clusters have such authorities, and earlier versions of our manual
+  produced them.
 
-Where a certificate grants a right, it must lead to a root: between replicas
-(``cluster/transport/``), and for a client's certificate at the HTTP port. Otherwise
-each stray certificate in a file of authorities could grant that right. So these
-contexts are made elsewhere.
+Where a certificate grants a permission, it must chain to a root: between replicas
+(``cluster/transport/``), and for a client's certificate at the HTTP port. Otherwise any
+stray certificate in a CA file could grant that permission. So those contexts are
+created elsewhere.
 """
 
 import os
@@ -26,9 +27,10 @@ OPERATOR_ALPN = "registry-operator"
 
 
 def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
-    """Return a new context that trusts only this file or text; else the system.
+    """Return a new context that trusts only the given CA file or PEM text.
 
-    Raises OSError if they cannot be read.
+    With neither, it trusts the system's authorities. Raises OSError if the authorities
+    cannot be read.
     """
     context = ssl.create_default_context(cafile=ca_file or None, cadata=pem or None)
     context.verify_flags = _VERIFY_FLAGS
@@ -38,7 +40,8 @@ def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
 def system_https(*, is_operator: bool = False) -> ssl.SSLContext:
     """Return the context for https with the system's authorities.
 
-    It is shared, as they take long to read. Callers must not change it.
+    The context is shared, because the authorities take long to load. Callers must not
+    change it.
     """
     settings = os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")
     return _system_https(is_operator, *settings)

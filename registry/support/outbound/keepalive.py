@@ -8,7 +8,7 @@ STREAM_DEAD_S = 10
 
 
 def keep_alive(own: socket.socket, dead_after_s: int) -> None:
-    """Probe after half of the time without a packet, and then every second."""
+    """Enable keepalive: probe after half of ``dead_after_s``, then every second."""
     half = dead_after_s // 2
     # macOS calls the first option TCP_KEEPALIVE.
     options = {"KEEPIDLE": half, "KEEPALIVE": half, "KEEPINTVL": 1, "KEEPCNT": half}

@@ -16,7 +16,7 @@ _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
 
 def are_threads_green() -> bool:
-    """Tell if a new thread would be a greenlet."""
+    """True if a new thread would be a greenlet."""
     gevent, eventlet = map(sys.modules.get, ("gevent.monkey", "eventlet.patcher"))
     return bool(
         (gevent and gevent.is_module_patched("threading"))
@@ -25,7 +25,7 @@ def are_threads_green() -> bool:
 
 
 def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell if this is a blocking client's loop, with ``Lookups`` as its executor."""
+    """True for a blocking client's loop, which has ``Lookups`` as its executor."""
     return loop in _loops
 
 

@@ -6,7 +6,7 @@ queues even a connection to an IP address behind them.
 
 aiohttp prefers aiodns if that is installed. We avoid it, except for health checks:
 
-- It keeps an address for its TTL, which is ten minutes in Docker. For that long, it
+- It caches an address for its TTL, which is ten minutes in Docker. For that long, it
   would miss a host that has moved.
 - Its threads cannot be paused for a fork.
 - It blocks the whole process if gevent patches threads after its import.
@@ -31,8 +31,9 @@ from registry.support.outbound.lookups import (
     has_lookups,
 )
 
-# The most names that one resolver looks up at once; further names wait. It leaves room
-# for threads that have given their result, but have not ended yet.
+# The maximum number of concurrent lookups per resolver. Further names wait. It is below
+# MAX_THREADS to leave room for threads that have delivered their result, but have not
+# ended yet.
 MAX_LOOKUPS = MAX_THREADS // 2
 RETRY_S = 0.02
 
@@ -118,5 +119,5 @@ class SystemResolver(AbstractResolver):
 
 
 def _text(remote: Remote) -> str:
-    """Return the IP address. A link-local one needs its interface, the last item."""
+    """Return the IP address as text, with the scope of a link-local address."""
     return f"{remote[0]}%{remote[3]}" if remote[3:] and remote[3] else str(remote[0])

@@ -1,7 +1,7 @@
 """Reads a health check from the options of a command or the labels of a container."""
 
 CHECK_KINDS = ("http", "tcp", "grpc")
-# The bounds of a check's interval and time-out.
+# The bounds of a check's interval and timeout.
 INTERVAL_S = (0.1, 86_400.0)
 TIMEOUT_S = (0.05, 300.0)
 
@@ -15,7 +15,7 @@ def check_of(
 ) -> dict[str, object] | None:
     """Return the field ``check``, to be sent beside ``health_endpoint``.
 
-    Raises ValueError, whose text has the ``prefix`` before the name of each setting.
+    Raises ValueError, whose message puts ``prefix`` before the name of each setting.
     """
     if endpoint and kind not in (None, "http"):
         raise ValueError(

@@ -1,7 +1,7 @@
 """Says why OpenSSL cannot read a file with certificates or a key.
 
-Its own messages name neither the cause nor the remedy. And it skips a certificate
-behind a byte-order mark without a word, so that a bundle loses its first authority.
+Its own messages name neither the cause nor the remedy. It also silently skips a
+certificate that follows a byte-order mark, so that a bundle loses its first authority.
 """
 
 import codecs
@@ -22,8 +22,9 @@ _BINARY = b"\x30\x82"
 def require_pem(file: str | Path, kind: str, *, is_bundle: bool = False) -> None:
     """Raise ValueError with the cause if a file does not hold this kind of PEM block.
 
-    With ``is_bundle``, one block that OpenSSL finds is enough: a replica that started
-    with such authorities must start again. Raises OSError if it cannot be read.
+    With ``is_bundle``, it is enough if OpenSSL finds one block, because a replica that
+    has started with such a bundle before must still start. Raises OSError if the file
+    cannot be read.
     """
     with Path(file).open("rb") as source:
         content = read_at_most(source.read, MAX_FILE_BYTES)

@@ -1,4 +1,4 @@
-"""Finds variables of shells and templates that nothing has replaced by their value."""
+"""Finds shell and template variables that were never replaced by their value."""
 
 import re
 

@@ -1,8 +1,8 @@
-"""Reads numbers, durations and booleans, also where they are written as text.
+"""Parses numbers, durations and booleans, including those given as strings.
 
-Forms, queries, templates and environments only have texts, and people add units. All
-places read them here, so each text means the same everywhere. Every function returns
-None for what is something else. Pure.
+Forms, queries, templates and environment variables only have strings, and people add
+units. All of them are parsed here, so each string means the same everywhere. Every
+function returns None for a value that it cannot parse.
 """
 
 import math
@@ -10,7 +10,7 @@ import re
 
 MAX_CHARS = 64
 
-# From here on a float may stand for several whole numbers.
+# From this value on, a float cannot represent every whole number.
 _FIRST_ROUNDED = 2**53
 _WHOLE = re.compile(r"[0-9]{1,19}(?:\.0)?|[0-9]{1,3}(?:_[0-9]{3}){1,5}")
 _DECIMAL = re.compile(r"-?[0-9]{1,15}(?:\.[0-9]{1,15})?")

@@ -15,8 +15,8 @@ MAX_COMPARED_CHARS = 64
 REMEMBERED = 256
 # As difflib measures it, from 0 to 1. At 0.66 "owner" would suggest "zone".
 MIN_SIMILARITY = 0.7
-# The most unknown names of one object or query that get a suggestion. Each search takes
-# some microseconds, and a request can hold thousands of names.
+# How many unknown names of one object or query get a suggestion. Each search takes some
+# microseconds, and a request can hold thousands of names.
 MAX_SEARCHED = 20
 # The shortest prefix that suggests a name, as "ttl" suggests ttl_seconds.
 MIN_BEGINNING = 3
@@ -25,18 +25,18 @@ _EMPTY: Mapping[str, str] = {}
 
 
 class Names:
-    """The names of one place, such as the fields of a body."""
+    """The known names in one context, such as the fields of a request body."""
 
     def __init__(self, known: Iterable[str], also: Mapping[str, str] = _EMPTY) -> None:
-        """``also`` maps other words for a known name, such as ``type``, to it."""
+        """``also`` maps synonyms, such as ``type``, to the known names."""
         self._by_letters = {_letters(word): name for word, name in also.items()}
         self._by_letters |= {_letters(name): name for name in known}
         self._remembered = lru_cache(REMEMBERED)(self._max_similar)
 
     def meant(self, name: str) -> str | None:
-        """Return the known name with the same letters, or the one that this word means.
+        """Return the known name for another spelling of it, or for a synonym.
 
-        Upper case, ``_``, ``-`` and blanks around a name do not count.
+        Letter case, ``_``, ``-`` and surrounding blanks are ignored.
         """
         if len(name) > MAX_COMPARED_CHARS:
             return None

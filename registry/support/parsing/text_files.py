@@ -10,7 +10,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-# The first of these encodings that turns all unusual bytes into letters is named.
+# The error message suggests the first of these encodings that decodes all non-ASCII
+# bytes as letters.
 _OLD_ENCODINGS = {
     "cp1252": "Windows-1252, also called ANSI",
     "cp850": "the encoding of an old Windows console",
@@ -26,7 +27,7 @@ _LOOKALIKES = {
     ),
 }
 _POSITION = re.compile(r" \(at line (\d+), column (\d+)\)$")
-# Formats are recognized by the first line that is no comment.
+# A file's format is recognized by its first line that is not a comment.
 _FORMATS = {
     "a file of environment variables": re.compile(r"(export )?[A-Z][A-Z0-9_]*="),
     "HTML or XML": re.compile(r"<"),
@@ -63,7 +64,7 @@ _NOT_BREAK = re.compile(r"[^\n]")
 
 def decode(content: bytes) -> str:
     """Return the text of a file, with ``\\n`` as line ends. Raises ValueError."""
-    # It finds a byte-order mark, and UTF-16 without one by the zero bytes.
+    # This detects a byte-order mark, and also UTF-16 without one, by its zero bytes.
     encoding = json.detect_encoding(content)
     try:
         text = content.decode(encoding)
@@ -106,7 +107,7 @@ def parse_json(text: str) -> object:
 
 
 def json_mistake(text: str, position: int) -> str:
-    """Name the mistake where a parser of JSON stops; '' if it is an unusual one."""
+    """Describe the mistake at which a JSON parser stopped, or '' if it is unknown."""
     found = (what for at, what in _JSON_MISTAKES.items() if at.match(text, position))
     mistake = _lookalike(text, position) or next(found, "")
     if mistake == _MISSING and is_json(text[:position]):
@@ -125,7 +126,7 @@ def is_json(text: str) -> bool:
 
 def parse_toml(text: str) -> dict[str, object]:
     """Parse TOML. Raises ValueError with the line and the cause."""
-    # Imported here, as clients read no TOML, and each command starts one.
+    # Imported lazily: clients read no TOML, and every command starts a client.
     import tomllib
 
     try:
@@ -199,7 +200,7 @@ def _lookalike(text: str, position: int) -> str:
 
 
 def _other_format(text: str, wanted: str) -> str:
-    """Say so if the whole text seems to have another format than the wanted one."""
+    """Return an error message if the text seems to have another format, or ''."""
     lines = (line.strip() for line in text.split("\n"))
     first = next((line for line in lines if line and not line.startswith("#")), "")
     found = next((n for n, look in _FORMATS.items() if look.match(first)), wanted)

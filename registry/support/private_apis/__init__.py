@@ -1,5 +1,5 @@
-"""All that a replica and the proxy use of the internals of aiohttp, asyncio and uvloop.
+"""Every use of aiohttp, asyncio and uvloop internals by a replica or the proxy.
 
-Read this folder before you upgrade one of them. docs/internals/speed.md lists each
-repair with its defect and its test.
+Read this folder before you upgrade one of these libraries. docs/internals/speed.md
+lists each repair with its defect and its test.
 """

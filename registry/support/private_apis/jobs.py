@@ -1,7 +1,8 @@
 """Runs coroutines for a fraction of the cost of tasks.
 
-All that wait for one future continue in one callback. Each has what ``asyncio.timeout``
-needs of a task, and is announced as "Extending asyncio" in Python's manual describes.
+All jobs that wait for the same future resume in a single callback. Each job implements
+the task methods that ``asyncio.timeout`` needs, and is set as the current task as
+described under "Extending asyncio" in Python's manual.
 """
 
 import asyncio
@@ -11,14 +12,16 @@ from typing import Any
 
 import msgspec
 
-# Jobs that have not had their step after this time get it in the next turn.
+# The time limit for one callback. Jobs that have not run by then run in the next turn
+# of the loop.
 MAX_RUN_S = 0.02
 
 
 class Job(msgspec.Struct, eq=False):
     """A coroutine that handles its own errors."""
 
-    # From its ``__await__``: ``next`` sees the end without a costly exception.
+    # The coroutine's ``__await__`` iterator. ``next`` with a default detects its end
+    # without a costly exception.
     steps: Generator[Any]
     awaited: asyncio.Future[Any] | None = None
     cancels: int = 0
@@ -45,7 +48,8 @@ class Jobs:
         self._loop = asyncio.get_running_loop()
         self._now_s = now_s
         self._after = after
-        # By what they wait for; None: the next turn.
+        # The jobs, by the future that they wait for. None means the next turn of the
+        # loop.
         self._waiting: dict[object, list[Job]] = {}
 
     def add(self, job: Job) -> None:
@@ -78,7 +82,7 @@ class Jobs:
                     continue
             except StopIteration, asyncio.CancelledError:
                 continue
-            except Exception as defect:  # The others go on.
+            except Exception as defect:  # The other jobs continue.
                 loop.call_exception_handler(
                     {"message": "A job failed", "exception": defect}
                 )

@@ -19,16 +19,17 @@ _MAX_NAME_BYTES = len(b"\ncontent-location")
 
 
 def unhidden(lines: bytes) -> bytes:
-    """Return header lines with the names that the caller has sent."""
+    """Return header lines with their original names, without ``SUFFIX``."""
     return _HIDDEN.sub(rb"\1:", lines) if SUFFIX in lines else lines
 
 
 class LenientParser:
     """Hides harmless headers from aiohttp's request parser, which has no lenient mode.
 
-    That parser refuses a second ``Content-Type``, and drops the bytes behind an offer
-    to upgrade that it does not know. So it gets these names with a suffix, which the
-    proxy removes again. It alone still decides on framing and ``Host``.
+    That parser refuses a second ``Content-Type``, and drops the bytes that follow an
+    ``Upgrade`` to a protocol that it does not know. So these header names get a suffix
+    before parsing, which the proxy removes again. aiohttp's parser still decides alone
+    on framing and ``Host``.
 
     ``queue`` has the requests that wait for the handler.
     """
@@ -40,7 +41,7 @@ class LenientParser:
         self.set_upgraded = parser.set_upgraded
         self._body = EMPTY_PAYLOAD
         self._seen: set[bytes] = set()
-        # The end of the last read, where a name may have begun.
+        # The end of the last read, in case a header name is split across two reads.
         self._before = b""
 
     def feed_data(self, data: bytes) -> tuple[list[Any], bool, bytes]:
@@ -73,7 +74,11 @@ class LenientParser:
 
 
 def parse_headers(parser_class: Any, top: bytes) -> Any:
-    """Return the message if its connection stays open, and it ends where we think."""
+    """Parse a block of headers. Return the message, or None if it is unusable.
+
+    It is usable if its connection stays open, and its headers end exactly at the end of
+    ``top``.
+    """
     loop = asyncio.get_running_loop()
     parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)
     try:

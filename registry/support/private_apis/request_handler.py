@@ -29,7 +29,7 @@ class RequestHandler(web.RequestHandler):
 
     @property
     def has_more_input(self) -> bool:
-        """True if aiohttp has read anything behind the present request."""
+        """True if aiohttp has read anything beyond the current request."""
         return bool(self._messages or self._message_tail)
 
     @property
@@ -44,7 +44,7 @@ class RequestHandler(web.RequestHandler):
 
     @property
     def is_finishing(self) -> bool:
-        """True if aiohttp has just answered, and will soon wait."""
+        """True if aiohttp has just responded, and is about to wait for a request."""
         return not (self._waiter or self._messages or self._request_in_progress)
 
     @property
@@ -63,7 +63,7 @@ class RequestHandler(web.RequestHandler):
         self._next_keepalive_close_time = self._loop.time() + idle_s
 
     def drop_queued(self) -> None:
-        """Forget what waits for the handler."""
+        """Drop the requests that wait for the handler."""
         self._messages.clear()
 
     def parse_leniently(self) -> None:

@@ -1,6 +1,6 @@
 """The private names of aiohttp that this folder uses.
 
-Without them, connections would not end in order. So a replica and the proxy refuse to
+Without them, connections would not close cleanly. So a replica and the proxy refuse to
 start if one is missing.
 """
 

@@ -17,7 +17,7 @@ from registry.support.private_apis.tls import tls_protocol
 
 
 class RepairedResponseHandler(ResponseHandler):
-    """aiohttp's protocol, except that each body ends as the server has ended it."""
+    """aiohttp's client protocol, fixed to end each body the way the server did."""
 
     below_tls: asyncio.Transport | None = None
 
@@ -27,7 +27,8 @@ class RepairedResponseHandler(ResponseHandler):
         if self.below_tls is None:
             self._pause_transport_reading()
         elif not self.below_tls.is_closing():
-            # When the socket ends, paused TLS would drop what it has not decrypted.
+            # Pause the TCP transport, not TLS. If the socket closed, paused TLS would
+            # drop the data that it has not decrypted.
             self.below_tls.pause_reading()
 
     def resume_reading(self, resume_parser: bool = True) -> None:
@@ -42,7 +43,8 @@ class RepairedResponseHandler(ResponseHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if exc is not None and not isinstance(exc, BrokenPipeError):
-            self._parser = None  # It would take a reset for the end of an unsized body.
+            # The parser would treat a reset as the end of a body that has no length.
+            self._parser = None
         body = self._payload
         super().connection_lost(exc)
         # After an invalid chunk, aiohttp would let the reader wait for ever.
@@ -51,7 +53,7 @@ class RepairedResponseHandler(ResponseHandler):
 
 
 class Connector(aiohttp.TCPConnector):
-    """It only opens connections, as its own pool costs much more for each call."""
+    """Only opens connections, because aiohttp's pool costs too much per call."""
 
     def __init__(
         self,
@@ -73,7 +75,8 @@ class Connector(aiohttp.TCPConnector):
             on_open(plain)
             return plain, protocol
         context = new_context()
-        # As `start_tls` does it. A cancelled `connect` would not tell the protocol.
+        # Connect first and add TLS afterwards, as `start_tls` does. A cancelled
+        # `connect` would not notify the protocol.
         protocol.below_tls = plain = (await connect(asyncio.Protocol, **options))[0]
         handshake = loop.create_future()
         try:

@@ -32,7 +32,7 @@ def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
 
     All connections of a killed process end without ``close_notify``. The loop's own TLS
     would close them in one turn, which can take long enough for followers to miss their
-    leader. Each object needs its ``in_turn`` to be set.
+    leader. The caller must set ``in_turn`` on each instance.
     """
 
     class Tls(tls_class):  # type: ignore[misc]

@@ -1,7 +1,7 @@
 """Advice on installing an optional part of this package.
 
-The package is not on PyPI, where anybody could take its name. So the advice always
-names the place to install it from.
+The package is not on PyPI, where anyone could take its name. So the advice always names
+the place to install it from.
 """
 
 import json

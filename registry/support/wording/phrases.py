@@ -1,4 +1,4 @@
-"""Times and changes as people read them. JSON keeps the registry's codes."""
+"""Formats times and states for people. JSON output keeps the registry's codes."""
 
 import re
 import time
@@ -7,7 +7,8 @@ from datetime import datetime
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 # An age is shown in a unit once it has this many of them: "90 s", not "1 min".
 AGE_UNITS_FROM = 2
-# From this share of errors on, the figure is red, and nothing beside it is green.
+# From this error rate on, the rate is shown in red, and nothing next to it is shown in
+# green.
 MANY_ERRORS = 0.05
 _STATES = {
     "breaker:disabled": "breaker forced closed",

@@ -1,8 +1,8 @@
 """Hides secrets in text for people: log lines, errors, shown settings.
 
-Texts of other software repeat what it was given, and users type passwords into
-addresses. So texts pass here before they are shown, wherever they come from. This takes
-time in proportion to their length, as some come from clients.
+Messages from other software often echo their input, and users type passwords into
+addresses. So every text passes through here before it is shown, wherever it comes from.
+Redaction must take linear time, because some texts come from clients.
 """
 
 import os
@@ -11,7 +11,8 @@ from urllib.parse import unquote
 
 HIDDEN = "(hidden)"
 
-# What secrets are called, also at the end of longer names such as sap-password.
+# The usual names of secrets. They also match at the end of longer names, such as
+# sap-password.
 _NAMES = (
     "password|passwd|pwd|secret|token|api[_-]?key|access[_-]?key|signature|credentials?"
 )
@@ -22,11 +23,12 @@ _WITH_LOGIN = re.compile(r"(?<![^\s\"'<>])[^\s\"'<>]*@[^\s\"'<>]*")
 _HOST_AND_PATH = re.compile(r"[^/@:]*(:\d{1,5})?/")
 # The beginning of an address, also if a slash is missing.
 _SCHEME = re.compile(r"(\b[A-Za-z][A-Za-z0-9+.-]*:/+)")
-# Between the host and the path, where a cut-off password looks like a port.
+# Matches a host followed by something that is not a port number. That may be a user
+# name with a truncated password.
 _NO_PORT = re.compile(r"([^/?#:\s\[\]]+:)(?!\d{1,5}(?:[/?#\s,;\"']|\Z))[^/?#\s,;]+")
 _SECRETS = re.compile(
-    # Tokens of clients, keys of members, headers (no word is that long), assignments,
-    # JWTs, private keys.
+    # In order: client tokens and member keys, Authorization headers (longer than any
+    # ordinary word), assignments, JWTs, private keys.
     r"(?:(srt_|srk1:)[\w-]{8,}"
     r"|(\b(?i:Bearer|Basic) )[^\s\"',]{16,}"
     rf"|((?i:{_NAMES})=)[^\s&\"';,]+"
@@ -55,7 +57,8 @@ _NAMING_KEY = re.compile(
     r"|process|project|property|public|range|region|repo|repository|route|routing|row"
     r"|search|shard|sort|space|tab|tag|template|tenant|theme|topic|view)[_.-]?key\Z"
 )
-# Clients may encode the brackets. A folder of a path may really have this name.
+# Matches "(hidden)" in a URL, also with encoded brackets. It does not match after a
+# slash, because a path may really have a folder of this name.
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # A quick test for signs of a secret. Most texts have none, and need no full search.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
@@ -135,12 +138,12 @@ def redact_query(url: str) -> str:
 
 
 def has_hidden(url: str) -> bool:
-    """Tell if a URL was copied from an answer that hid a part of it."""
+    """True if a URL was copied from a response that had redacted a part of it."""
     return "hidden" in url and _MARK.search(url) is not None
 
 
 def restored_url(sent: str, stored: str) -> str:
-    """Return ``stored`` if readers get ``sent`` in its place; otherwise ``sent``.
+    """Return ``stored`` if ``sent`` is its redacted form, and otherwise ``sent``.
 
     Only redacted texts are compared, so that a writer cannot test a guess.
 
@@ -171,20 +174,20 @@ def _hide_before_last_at(address: str) -> str:
 
 
 def is_secret_name(name: str) -> bool:
-    """Tell if a field with this name probably holds a secret."""
+    """True if a field with this name probably holds a secret."""
     return _SECRET_NAME.search(name) is not None
 
 
 def is_secret_header(name: str) -> bool:
-    """Tell if an HTTP header with this name probably holds a secret."""
+    """True if an HTTP header with this name probably holds a secret."""
     return _SECRET_HEADER.search(name) is not None
 
 
 def redact_path(name: str) -> str:
     """Return the name of a file that was not found, unless it looks like a secret.
 
-    People set the content where the name belongs. Many secrets contain slashes, so a
-    relative name needs a folder that exists.
+    People sometimes paste a secret where its file name belongs. Many secrets contain
+    slashes, so a relative name is shown only if its folder exists.
 
     >>> redact_path("/run/secrets/hana"), redact_path("c2VjcmV0/HVudGVyMg==")
     ('/run/secrets/hana', '(hidden)')

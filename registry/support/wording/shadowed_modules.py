@@ -10,10 +10,10 @@ from importlib.machinery import PathFinder
 
 
 def hiding_files(error: ImportError | AttributeError) -> str:
-    """Return what to do if such files can be the cause of an error; else "".
+    """Return advice if a shadowing file may have caused the error, or else "".
 
-    Only folders in front of Python's own can hide modules: that of the program, and
-    those in PYTHONPATH.
+    Only folders that precede the standard library in ``sys.path`` can shadow modules:
+    the program's folder, and those in PYTHONPATH.
     """
     missing = (getattr(error, "name", None) or "").partition(".")[0]
     if isinstance(error, ModuleNotFoundError) and missing not in sys.modules:

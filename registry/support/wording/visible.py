@@ -1,9 +1,9 @@
-"""Shows what a text contains: for terminals, and for logs that people read.
+"""Escapes invisible characters, for terminals and for logs that people read.
 
-Texts of users can hold characters that move the cursor, break a line, turn the reading
-direction of what follows, or cannot be seen at all. Those are written as escapes, such
-as ``\\x1b`` and ``\\u202e``. Letters of every language stay as they are, and so do the
-joiners that Persian, Indic scripts and emoji need between two characters.
+Text from users can hold characters that move the cursor, break a line, reverse the
+reading direction of what follows, or cannot be seen at all. Those are written as
+escapes, such as ``\\x1b`` and ``\\u202e``. Letters of every language stay as they are,
+and so do the joiners that Persian, Indic scripts and emoji need between two characters.
 
 ``registry/console/assets/page/dom.js`` does the same in the browser.
 """
@@ -12,7 +12,8 @@ import json
 import re
 from collections.abc import Callable
 
-# Neighbours that a joiner can join: not Latin, and no other invisible character.
+# The characters between which a zero-width joiner is legitimate: neither Latin nor
+# invisible.
 _JOINED = "[\u0600-\u1fff\u2100-\u2bff\ua000-\ud7ff\ufb50-\ufe0f\U00010000-\U0001ffff]"
 _USEFUL = f"(?<={_JOINED})[\u200c\u200d](?={_JOINED})"
 _HIDDEN = (
@@ -22,7 +23,7 @@ _HIDDEN = (
     "\xad\u034f\u180e\u200b-\u200d\u2060-\u2065\u206a-\u206f\ufeff\ufff9-\ufffb"
     "\u115f\u1160\u3164\uffa0"  # Letters without a shape.
     "\U000e0000-\U000e007f"
-    "\ud800-\udfff]"  # Not text: they cannot be encoded.
+    "\ud800-\udfff]"  # Lone surrogates, which cannot be encoded.
 )
 _PATTERN = re.compile(f"({_USEFUL})|{_HIDDEN}")
 

@@ -1,8 +1,9 @@
 """Ends sessions and lock-delays on the leader.
 
 Their time is lease time, so I4 holds for them. A session is never revived, renewed by a
-check, or held back in a mass expiry. It also ends when one of its ties breaks. Ending
-late is always safe, so a command that fails is simply retried.
+check, or held back in a mass expiry. A session also ends when an instance or check that
+it is tied to fails. Ending late is always safe, so a command that fails is simply
+retried.
 """
 
 import asyncio
@@ -42,7 +43,7 @@ LastRenewals = tuple[tuple[str, int], ...]
 
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
-    """False if the registration of a tie is gone, or what the tie names has failed."""
+    """False if a tie's registration is gone, or its instance or check has failed."""
     if tie.listed_in:
         return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)
@@ -54,14 +55,14 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
     if not tie.check_id:
         return status is Status.HEALTHY
     states = [result.state for result in results if result.check_id == tie.check_id]
-    # A service's own report outranks its probes.
+    # A service's own status report overrides its probes.
     return bool(states) and (
         status is Status.HEALTHY or CheckState.FAILING not in states
     )
 
 
 class SessionExpiry(Listener, KeysListener):
-    """``now_s`` returns the lease time that has certainly passed."""
+    """Ends sessions. ``now_s`` returns the lease time that has certainly passed."""
 
     _NAME = "sessions"
 
@@ -77,7 +78,7 @@ class SessionExpiry(Listener, KeysListener):
         self._now_s = now_s
         self._lane = context.pacer.lane(f"expiry of {self._NAME}")
         self._has_changes = asyncio.Event()
-        # The sessions that this replica has ended, by cause.
+        # How many sessions this replica has ended, by cause.
         self.ended = {"not_renewed": 0, "check_failed": 0}
         self._reset(is_leading=False)
         context.listen(self)
@@ -98,7 +99,7 @@ class SessionExpiry(Listener, KeysListener):
 
     def _reset(self, *, is_leading: bool) -> None:
         self._is_leading = is_leading
-        # The sessions to look at again.
+        # The sessions that have changed and must be examined again.
         self._changed: dict[str, None] = {}
         self._deadlines: Deadlines[str] = Deadlines()
         # The sessions that are tied to each instance, and the reverse.
@@ -106,7 +107,7 @@ class SessionExpiry(Listener, KeysListener):
         self._instances: dict[str, list[InstanceKey]] = {}
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the store again."""
+        """Do nothing: only followers get snapshots, and a new leader rereads all."""
 
     keys_restored = restored
 
@@ -136,7 +137,8 @@ class SessionExpiry(Listener, KeysListener):
                 changed, self._changed = self._changed, {}
                 async for session_id in self._lane.paced(changed):
                     self._enter(session_id)
-                # Propose one command in each round, so a backlog delays no change.
+                # Propose only one command per round, so that changes are still
+                # processed during a backlog.
                 if due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
                     await self._end(due)
                     await self._lane.pause()
@@ -182,7 +184,7 @@ class SessionExpiry(Listener, KeysListener):
         return not all(is_intact(catalog, tie) for tie in session.terms.ties)
 
     async def _end(self, due: list[str]) -> None:
-        """End those of the due items that were not renewed, as far as a command may."""
+        """End the due items that were not renewed, as many as fit in one command."""
         store, now_s = self._keys.store, self._now_s()
         silent, failed, delays = [], [], []
         ending: list[Session] = []

@@ -26,4 +26,4 @@ class LockExpiry(SessionExpiry):
         )
 
     def _note_end(self, session: Session, *, has_failed: bool) -> None:
-        """``LockMeter`` counts and logs the ends of locks, whatever their cause."""
+        """Do nothing: ``LockMeter`` counts and logs every end of a lock."""
