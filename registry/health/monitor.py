@@ -99,10 +99,10 @@ CROWDED_RETRY_S = 30.0
 LOOK_EACH_S = 1.0
 # The reported usage of the probe limit is the lowest of this many samples, to hide
 # short bursts.
-LASTING_LOOKS = 15
+USAGE_SAMPLES = 15
 # If a log entry changes more instances than this, they are not filtered at once, but
 # examined later in paced steps.
-MAX_SIFTED = 1_000
+MAX_FILTERED = 1_000
 # After losing leadership, free the checks of this many instances per turn of the loop.
 MAX_FREED = 2_000
 
@@ -275,7 +275,7 @@ class Leadership:
             self, self.scheduler, monitor.workers, self._clock, monitor.fitting_probes
         )
         # The most recent samples of the number of probes in flight.
-        self.counts = deque([0], LASTING_LOOKS)
+        self.counts = deque([0], USAGE_SAMPLES)
         self.opinions = SecondOpinion(context, self, monitor.max_probes)
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context, monitor.renewer)
@@ -315,7 +315,7 @@ class Leadership:
 
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
-        if len(keys) <= MAX_SIFTED:
+        if len(keys) <= MAX_FILTERED:
             # Most need nothing: they had no check, have none, and are healthy.
             is_plain, checks = self._catalog.instances.is_healthy_unprobed, self._checks
             keys = [key for key in keys if key in checks or not is_plain(key)]
@@ -340,7 +340,7 @@ class Leadership:
             group.create_task(self._statuses.run())
             group.create_task(self._stale_statuses.run())
             group.create_task(self.opinions.run())
-            group.create_task(self._watch_room())
+            group.create_task(self._watch_capacity())
             await self._enter_all()
             while True:
                 self._unentered_s = inf
@@ -363,7 +363,7 @@ class Leadership:
         _empty_in_steps(self._checks)
         vars(self).clear()
 
-    async def _watch_room(self) -> None:
+    async def _watch_capacity(self) -> None:
         """Sample the probe count, and renew leases whose checks are delayed."""
         while True:
             await asyncio.sleep(LOOK_EACH_S)
@@ -520,10 +520,10 @@ class Leadership:
         if result.passed:
             self.lenient.passed(checked)
         elif self.lenient.has_heartbeats(checked):
-            self._overlook_failure(checked, slot, started_s)
+            self._ignore_failure(checked, slot, started_s)
             return
         if result.is_inconclusive:
-            self._not_seen(checked, result.cause)
+            self._note_inconclusive(checked, result.cause)
         else:
             self._seen(checked)
         checked.result = result if plan.check_id or not result.passed else None
@@ -619,7 +619,7 @@ class Leadership:
                 return
         self._renewals.passed(checked)
 
-    def _overlook_failure(
+    def _ignore_failure(
         self, checked: RunningCheck, slot: Slot, started_s: float
     ) -> None:
         """Ignore a failed probe, and undo the status that earlier failures set."""
@@ -660,7 +660,7 @@ class Leadership:
         self._missed.discard(checked)
         self.unseen.discard(checked)
 
-    def _not_seen(self, checked: RunningCheck, cause: str) -> None:
+    def _note_inconclusive(self, checked: RunningCheck, cause: str) -> None:
         if checked not in self._missed:
             self._missed.add(checked)
             return

@@ -20,7 +20,8 @@ MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-# The leading bytes of addresses that may stand for other addresses: see ``_meant_by``.
+# The leading bytes of addresses that may stand for other addresses: see
+# ``_reachable_addresses``.
 _AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
@@ -57,7 +58,7 @@ class NetworkRules:
             raw.startswith(_AMBIGUOUS) or _is_within(raw, self._denied)
         ):
             return ""
-        meant = _meant_by(ipaddress.ip_address(raw))
+        meant = _reachable_addresses(ipaddress.ip_address(raw))
         for network in self._deny:
             if any(each in network for each in meant):
                 return str(network)
@@ -88,13 +89,17 @@ def packed(text: str) -> bytes:
 def reaches_loopback(address: str) -> bool:
     """True if a connection to an address may arrive at this machine's loopback."""
     parsed = _parse_address(address)
-    return parsed is None or any(each.is_loopback for each in _meant_by(parsed))
+    return parsed is None or any(
+        each.is_loopback for each in _reachable_addresses(parsed)
+    )
 
 
 def is_in(address: str, networks: Iterable[Network]) -> bool:
     """True if an address is in one of these networks."""
     parsed = _parse_address(address)
-    return parsed is not None and any(_meant_by(parsed)[0] in one for one in networks)
+    return parsed is not None and any(
+        _reachable_addresses(parsed)[0] in one for one in networks
+    )
 
 
 def parse_network(text: str) -> Network:
@@ -132,7 +137,7 @@ def _is_within(raw: bytes, ranges: list[tuple[bytes, bytes]]) -> bool:
     return False
 
 
-def _meant_by(address: Address) -> list[Address]:
+def _reachable_addresses(address: Address) -> list[Address]:
     """Return all addresses that a connection to it may reach, the likeliest first."""
     found: list[Address] = [address]
     if isinstance(address, ipaddress.IPv6Address):

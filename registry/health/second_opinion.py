@@ -68,7 +68,7 @@ SIMILAR_TIMEOUT_S = 10.0
 # late.
 WAITING_PER_OPEN = 4
 # A question that has waited longer would be answered too late.
-WORTH_S = 7.0
+MAX_QUEUED_S = 7.0
 
 log = structlog.get_logger()
 
@@ -453,7 +453,7 @@ class OpinionGiver(Listener):
         view = self._context.view()
         if not view.caught_up or view.is_reader or view.leader != asked.leader:
             return []
-        if self._clock.now_s() - asked.at_s > WORTH_S:
+        if self._clock.now_s() - asked.at_s > MAX_QUEUED_S:
             return []
         suspicion = asked.suspicion
         registration = self._context.catalog.registration(suspicion.service_id)

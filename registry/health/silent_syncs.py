@@ -107,7 +107,7 @@ class SilentSyncs(Listener):
             self._leadership = None
 
 
-class _Voice(Enum):
+class _SyncStatus(Enum):
     """Whether a sync is reporting, as far as this leader knows."""
 
     SILENT = auto()
@@ -118,7 +118,7 @@ class _Voice(Enum):
 
 @dataclass(slots=True)
 class _Sync:
-    voice: _Voice
+    sync_status: _SyncStatus
     # The position of the report at which the sync entered this state.
     position: int
 
@@ -168,40 +168,40 @@ class _Leadership:
                 if not self._catalog.rules.port_probes:
                     self.outdated = {}
                     continue
-                await self._listen_to_syncs()
+                await self._update_sync_statuses()
                 outdated, self.outdated = self.outdated, {}
                 async for key in self._lane.paced(outdated):
                     self._follow(key)
                 await self._unlist_dead()
                 self._ask_about_unsure()
 
-    async def _listen_to_syncs(self) -> None:
+    async def _update_sync_statuses(self) -> None:
         known, self._syncs = self._syncs, {}
         async for name in self._lane.paced(list(self._ports.copies)):
             if (record := self._catalog.syncs.records.get(name)) is None:
                 continue
             sync = known.get(name)
-            voice = self._voice_of(record, sync)
-            if sync is None or sync.voice is not voice:
-                sync = _Sync(voice, record.position)
+            sync_status = self._status_of(record, sync)
+            if sync is None or sync.sync_status is not sync_status:
+                sync = _Sync(sync_status, record.position)
                 self.outdated.update(self._ports.copies.get(name, {}))
             self._syncs[name] = sync
 
-    def _voice_of(self, record: SyncRecord, known: _Sync | None) -> _Voice:
+    def _status_of(self, record: SyncRecord, known: _Sync | None) -> _SyncStatus:
         report, since_s = record.report, self._duty.since_s
         if record.is_applied:
-            return _Voice.HEARD
+            return _SyncStatus.HEARD
         if self._age_s(record) > GONE_S:
-            return _Voice.SILENT
-        if known is None or known.voice is _Voice.HEARD:
-            return known.voice if known else _Voice.UNSURE
+            return _SyncStatus.SILENT
+        if known is None or known.sync_status is _SyncStatus.HEARD:
+            return known.sync_status if known else _SyncStatus.UNSURE
         if report.source_error or report.is_stopping:
-            return known.voice
+            return known.sync_status
         is_next = record.position != known.position
         has_written = is_next and since_s(known.position) >= REPORT_EACH_S
-        if known.voice is _Voice.UNSURE and has_written:
-            return _Voice.HEARD
-        return _Voice.UNSURE
+        if known.sync_status is _SyncStatus.UNSURE and has_written:
+            return _SyncStatus.HEARD
+        return _SyncStatus.UNSURE
 
     def _age_s(self, record: SyncRecord) -> float:
         return self._duty.since_s(record.position) + record.report.source_age_s
@@ -210,7 +210,7 @@ class _Leadership:
         """Begin, continue or end the probes of one copy."""
         slot = self._catalog.instances.slot(key)
         sync = self._syncs.get(self._ports.syncs.get(key, ""))
-        if slot is None or sync is None or not _is_probed(slot, sync.voice):
+        if slot is None or sync is None or not _is_probed(slot, sync.sync_status):
             self._drop(key)
             return
         lease, now_s = self._catalog.instances.newest_lease(slot), self._clock.now_s()
@@ -223,15 +223,15 @@ class _Leadership:
             self._scheduler.enter(new, now_s, is_ailing=False)
         (checked,) = self._checks[key]
         checked.judgement.follow(slot.status, is_expired=False, now_s=now_s)
-        if sync.voice is _Voice.HEARD:
+        if sync.sync_status is _SyncStatus.HEARD:
             self._statuses.put(checked, Status.HEALTHY, cause_texts.NOT_CHECKED)
 
     def _drop(self, key: InstanceKey) -> None:
         for checked in self._checks.pop(key, ()):
             self._scheduler.drop(checked)
-            self._acquit(checked)
+            self._clear_suspicion(checked)
 
-    def _acquit(self, checked: RunningCheck) -> None:
+    def _clear_suspicion(self, checked: RunningCheck) -> None:
         self.opinions.withdraw(checked)
         self._dead.pop(checked, None)
         self._unsure.pop(checked, None)
@@ -251,7 +251,7 @@ class _Leadership:
         delay_s = ASK_EACH_S if result.is_inconclusive else step.delay_s
         self._scheduler.enter(checked, started_s + delay_s, is_ailing=not result.passed)
         if result.passed:
-            self._acquit(checked)
+            self._clear_suspicion(checked)
             self._statuses.withdraw(checked, but=Status.HEALTHY)
             if step.action is ProbeAction.PASS:
                 self._list_again(checked)
@@ -346,6 +346,6 @@ def _is_unlisted(slot: Slot) -> bool:
     return kind_of(slot.cause) is CauseKind.PORT_CLOSED
 
 
-def _is_probed(slot: Slot, voice: _Voice) -> bool:
+def _is_probed(slot: Slot, sync_status: _SyncStatus) -> bool:
     is_listed = slot.status is Status.HEALTHY
-    return _is_unlisted(slot) or (is_listed and voice is _Voice.SILENT)
+    return _is_unlisted(slot) or (is_listed and sync_status is _SyncStatus.SILENT)

@@ -47,7 +47,7 @@ from registry.state.catalog.causes import cause_texts
 SOON_S = 1.0
 # A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
-OURS_PACE_S = 10.0
+INCONCLUSIVE_RETRY_S = 10.0
 # The usual time for a second opinion, in addition to the probes' timeout. A lease
 # allows ``check_plan.OPINIONS_S`` for it.
 ANSWERED_S = 2.0
@@ -275,7 +275,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         return Step(ProbeAction.HOLD, cause, delay_s)
 
     def _unknown(self, result: Result, *, is_ending: bool) -> Step:
-        delay_s = min(OURS_PACE_S, self._plan.interval_s)
+        delay_s = min(INCONCLUSIVE_RETRY_S, self._plan.interval_s)
         if result.stood_still and self.status is not Status.UNHEALTHY:
             delay_s = min(delay_s, self.soon_s)
         if self.status is Status.UNHEALTHY or not is_ending:
@@ -304,13 +304,13 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
                 return Step(ProbeAction.NOTHING, "", self.soon_s)
             self._asked_s, is_quick = now_s, True
         delay_s = self.soon_s if is_quick else plan.interval_s
-        if not is_ending and not (is_enough and self._asks(now_s)):
+        if not is_ending and not (is_enough and self._should_ask_others(now_s)):
             return Step(ProbeAction.NOTHING, "", delay_s)
         failures = min(self.failures, plan.failures)
         cause = cause_texts.check_failed_often(result.cause, failures, plan.failures)
         return Step(ProbeAction.SUSPECT, cause, delay_s)
 
-    def _asks(self, now_s: float) -> bool:
+    def _should_ask_others(self, now_s: float) -> bool:
         plan = self._plan
         if self.failures >= self._ask_after:
             return True

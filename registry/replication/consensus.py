@@ -68,7 +68,7 @@ class ReplicaConsensus:
             )
         except cluster_errors.ClusterError as error:
             raise _of_proposal(error) from error
-        self._look_again_if_behind()
+        self._forget_view_if_behind()
         return applied
 
     async def propose_all(
@@ -86,7 +86,7 @@ class ReplicaConsensus:
             )
         except cluster_errors.ClusterError as error:
             raise _of_proposal(error) from error
-        self._look_again_if_behind()
+        self._forget_view_if_behind()
         return applied
 
     def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
@@ -114,7 +114,7 @@ class ReplicaConsensus:
             index = await self._replica.barrier(deadline_s=deadline_s)
         except cluster_errors.ClusterError as error:
             raise _translated(error) from error
-        self._look_again_if_behind()
+        self._forget_view_if_behind()
         return index
 
     async def read_barrier(self, *, deadline_s: float) -> int:
@@ -123,7 +123,7 @@ class ReplicaConsensus:
             index = await self._replica.read_barrier(deadline_s=deadline_s)
         except cluster_errors.ClusterError as error:
             raise _translated(error) from error
-        self._look_again_if_behind()
+        self._forget_view_if_behind()
         return index
 
     async def catch_up(self, *, deadline_s: float) -> bool:
@@ -132,7 +132,7 @@ class ReplicaConsensus:
             index = await self._replica.catch_up(deadline_s=deadline_s)
         except cluster_errors.ClusterError:
             return False
-        self._look_again_if_behind()
+        self._forget_view_if_behind()
         return index is not None
 
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
@@ -160,7 +160,7 @@ class ReplicaConsensus:
         self.forget_view()
         return Roster(members.epoch, members.ids, members.joining)
 
-    def _look_again_if_behind(self) -> None:
+    def _forget_view_if_behind(self) -> None:
         # A replica that has applied its own write has caught up.
         if self._view is not None and not self._view.caught_up:
             self._view = None
@@ -199,13 +199,13 @@ class ReplicaConsensus:
                 view = replace(view, members=tuple(members))
             # Skip the peers that refuse this replica: ``waiting_for`` already names
             # them, with the reason.
-            unsaid = {
+            unreported = {
                 peer: trouble.text
                 for peer, trouble in problems.items()
                 if TroubleCode.HELLO_REFUSED not in trouble.codes
             }
-            if view.waiting_for and unsaid:
-                waiting_for = with_reasons(view.waiting_for, unsaid)
+            if view.waiting_for and unreported:
+                waiting_for = with_reasons(view.waiting_for, unreported)
                 view = replace(view, waiting_for=waiting_for)
             self._view = view
             self._view_until_s = now_s + VIEW_FRESH_S

@@ -192,14 +192,14 @@ class Destination(Struct, eq=False):
         """Return a share's own group. The first call scans all instances."""
         key = (share, rank or self.rank)
         if key not in self._groups:
-            self._groups[key] = self._sift(*key)
+            self._groups[key] = self._build_group(*key)
         return self._groups[key]
 
     def instances_for(self, share: int) -> tuple[Instance, ...]:
         """Return one instance per address, preferring one that suits the share."""
         if self.view is None:
             return ()
-        return self.view.preferring(lambda i: not self._misfit(i, share)).instances
+        return self.view.preferring(lambda i: not self._mismatch(i, share)).instances
 
     def trial_share(self, instance: Instance, share: int, key: str) -> int | None:
         """Return the share in which a half-open instance may get a call as a trial.
@@ -208,24 +208,24 @@ class Destination(Struct, eq=False):
         small canary would wait long for its trial calls.
         """
         shares = [share] if key else [share, *self.split.in_use]
-        return next((one for one in shares if not self._misfit(instance, one)), None)
+        return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
         """Return why none of these shares prefers an instance, or '' if one does."""
         if instance.status is not Status.HEALTHY:
             return instance.status.value
-        misfit = SUBSET
+        mismatch = SUBSET
         for share in shares:
-            if (misfit := self._misfit(instance, share)) != SUBSET:
+            if (mismatch := self._mismatch(instance, share)) != SUBSET:
                 break
-        if misfit in ("", ZONE):
+        if mismatch in ("", ZONE):
             if instance.breaker is not None and instance.is_cut_off:
                 return instance.breaker.state.value
             if not instance.registration.weight:
                 return WEIGHT
-        return misfit
+        return mismatch
 
-    def _misfit(self, instance: Instance, share: int) -> str:
+    def _mismatch(self, instance: Instance, share: int) -> str:
         """Return why an instance does not suit a share, ignoring its health."""
         one, origin = instance.registration, self._origin
         if not self._has(share, one):
@@ -267,10 +267,10 @@ class Destination(Struct, eq=False):
             i
             for i in instances
             if (takes_ours and not i.registration.datacenter)
-            or not self._misfit(i, share)
+            or not self._mismatch(i, share)
         ]
 
-    def _sift(self, share: int, rank: Rank) -> Group | None:
+    def _build_group(self, share: int, rank: Rank) -> Group | None:
         every = self.view.every() if self.view and rank > Rank.RESERVE else None
         if every and not any(i.breaker or i.registration.datacenter for i in every):
             return None  # An optimization: no instance is ejected or held back.

@@ -95,7 +95,7 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
     return SyncState.STALE if report.source_error else SyncState.CURRENT
 
 
-def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
+def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
     """True if the sync is silent, but that leaves no copy in use outdated.
 
     That is the case if its machine has no containers, or is in maintenance.
@@ -146,7 +146,9 @@ def sync_findings(
     subject = f"the link to {there}" if there else f"the sync {name}"
     gone = ADVICE["link_gone" if there else "sync_gone"].format(sync=name, there=there)
     last = f"its last report came at {time_of(record.at_ms)}, from {report.holder}"
-    if outdates_nothing(catalog, name, now_ms) and not catalog.syncs.copies_of(name):
+    if is_harmlessly_silent(catalog, name, now_ms) and not catalog.syncs.copies_of(
+        name
+    ):
         if not report.is_stopping:
             text = f"the sync {name} is gone, and had no copies in use: {last}"
             yield finding("sync_gone", text, sync=name)
@@ -181,7 +183,7 @@ def sync_findings(
             "sync_stale", text, advice.format(holder=report.holder, there=there)
         )
     elif there and has_details:
-        yield from _doubts_about_link(catalog, name)
+        yield from _link_warnings(catalog, name)
     if has_details and (problem := next(filter(concerns, report.problems), "")):
         more = report.problem_count - 1
         text = f"{subject} has a problem: {problem}"
@@ -196,7 +198,7 @@ def _lease_text(catalog: Catalog, name: str) -> str:
     return f", and stay at least until {time_of(record.at_ms + int(left_s * 1000))}"
 
 
-def _doubts_about_link(catalog: Catalog, name: str) -> Iterator[Finding]:
+def _link_warnings(catalog: Catalog, name: str) -> Iterator[Finding]:
     """Yield findings for link options that look like typos.
 
     The options may be intentional, so none of these findings raises an alert.
@@ -221,7 +223,7 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
     records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
-    empty = {name for name in records if outdates_nothing(catalog, name, now_ms)}
+    empty = {name for name in records if is_harmlessly_silent(catalog, name, now_ms)}
     names = sorted(
         records,
         key=lambda name: name in empty or not has_problem(records[name], now_ms),
@@ -329,7 +331,7 @@ class SyncWriter:
         record = self._catalog.syncs.records.get(self._name)
         if record is None or self._owns(record):
             return record
-        if self._lost() or self._is_stranger_to(record):
+        if self._lost() or self._may_be_foreign(record):
             raise NotPermitted(
                 f"the sync {self._name} belongs to another client: choose another name."
                 " If this token replaces that one, let an administrator run"
@@ -337,7 +339,7 @@ class SyncWriter:
             )
         return record
 
-    def _is_stranger_to(self, record: SyncRecord) -> bool:
+    def _may_be_foreign(self, record: SyncRecord) -> bool:
         """True if the sync has no copies, and may be for another client's services."""
         if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
@@ -415,7 +417,7 @@ class SyncWriter:
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
-                self._demand_not_barred(record)
+                self._require_not_blocked(record)
                 if report.is_stopping:
                     return 0
             elif record is not None and (
@@ -471,7 +473,7 @@ class SyncWriter:
     def _knows_rights(self) -> bool:
         return self._context.proposals.agreed_rules().sync_rights
 
-    def _demand_not_barred(self, removed: SyncRecord) -> None:
+    def _require_not_blocked(self, removed: SyncRecord) -> None:
         if removed.report.client == self._client:
             end_ms = removed.at_ms + int(removed.report.ttl_seconds * 1000)
             raise SyncNameTaken(
@@ -530,7 +532,7 @@ class SyncWriter:
         old = record.report
         is_other = len({old.identity, new.identity} - {""}) > 1
         if old.kind != new.kind or (
-            is_other and self._distance_s(record) < OTHER_SOURCE_S
+            is_other and self._report_age_s(record) < OTHER_SOURCE_S
         ):
             remedy = f"wait {OTHER_SOURCE_S / 60:g} minutes"
             if old.kind != new.kind:
@@ -541,14 +543,14 @@ class SyncWriter:
                 f" name. If this one replaces it, stop that one and {remedy}"
             )
 
-    def _distance_s(self, record: SyncRecord) -> float:
+    def _report_age_s(self, record: SyncRecord) -> float:
         # Use abs(), so that a report from a clock that ran ahead does not hold the sync
         # for longer.
         return abs(self._context.clock.wall_ms() - record.at_ms) / 1000
 
     def _is_held(self, record: SyncRecord) -> bool:
         is_over = record.report.is_stopping or not record.term
-        return not is_over and self._distance_s(record) < TAKE_OVER_S
+        return not is_over and self._report_age_s(record) < TAKE_OVER_S
 
     async def demand_holder(self, fence: Fence) -> None:
         """Raise SyncHeld unless this client may write with this fence."""

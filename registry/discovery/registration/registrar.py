@@ -593,7 +593,11 @@ class Registrar:
             raise _refusal(code, service_id)
         if report is None:
             return index
-        if wait_s > SHORT_WAIT_S and code is _OK and self._is_past(service_id, index):
+        if (
+            wait_s > SHORT_WAIT_S
+            and code is _OK
+            and self._is_superseded(service_id, index)
+        ):
             # A later registration or deregistration has superseded this status (I5).
             return index
         reported = await self._write_report(service_id, report, deadline_s, name, warn)
@@ -609,7 +613,7 @@ class Registrar:
     ) -> int:
         """Store what a heartbeat reports. Returns the index, or 0 without a write."""
         if report.check:
-            doubt = self._doubt_of(service_id, report.check)
+            doubt = self._why_not_reportable(service_id, report.check)
             if not doubt:
                 # The check is unknown only if the id was registered again meanwhile.
                 with suppress(UnknownCheck):
@@ -653,14 +657,14 @@ class Registrar:
     ) -> float:
         """Return the longest wait for a heartbeat with this report."""
         if report.check:
-            if self._doubt_of(service_id, report.check):
+            if self._why_not_reportable(service_id, report.check):
                 return SHORT_WAIT_S  # A client may repeat this mistake each time.
             return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
             return AT_ONCE
         slot = self._catalog.instances.slot_of(registration)
-        return AT_ONCE if self._is_news(report, slot) else inf
+        return AT_ONCE if self._changes_status(report, slot) else inf
 
     def _repeats(self, service_id: ServiceId, finding: CheckFinding, name: str) -> bool:
         """True if the report of a check would be accepted, and change nothing."""
@@ -669,7 +673,7 @@ class Registrar:
             return False
         return is_repeated(registration, self._catalog.results.of(service_id), finding)
 
-    def _is_past(self, service_id: ServiceId, index: int) -> bool:
+    def _is_superseded(self, service_id: ServiceId, index: int) -> bool:
         """True if the id has ended, or its instance re-registered since ``index``."""
         catalog = self._catalog
         if (found := catalog.registration(service_id)) is None:
@@ -678,7 +682,7 @@ class Registrar:
         newest = catalog.instances.newest_lease(slot).registration
         return newest.generation >> POSITION_BITS >= index
 
-    def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
+    def _why_not_reportable(self, service_id: ServiceId, check_id: str) -> str:
         """Return why a heartbeat cannot report this check, or ''."""
         if not self.rules().native_named_checks:
             return "check does not count until `registry upgrade finalize` has been run"
@@ -771,7 +775,7 @@ class Registrar:
             raise _unknown_id(service_id)
         # The slot has the instance's own status, which a drain only hides.
         slot = self._catalog.instances.slot_of(registration)
-        if not self._is_news(report, slot):
+        if not self._changes_status(report, slot):
             return 0
         command = SetStatus(
             service_id=service_id,
@@ -789,7 +793,7 @@ class Registrar:
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
         )
 
-    def _is_news(self, report: StatusReport, slot: Slot) -> bool:
+    def _changes_status(self, report: StatusReport, slot: Slot) -> bool:
         """True if a report for the whole instance changes its status or its cause."""
         if slot.status is report.status:
             return _replaces_cause(report, slot.cause)

@@ -26,7 +26,7 @@ SLICE_BYTES = 16 * 1024
 MAX_HANDSHAKES = 1024
 # The head start of each address of a name (RFC 8305).
 NEXT_ADDRESS_AFTER_S = 0.25
-GOODBYE_S = 0.01
+CLOSE_NOTIFY_S = 0.01
 
 # The connections that are in a handshake, oldest first.
 Handshakes = OrderedDict["Connection", None]
@@ -146,7 +146,7 @@ class Connection(asyncio.Protocol):
             self._send(self._outgoing.read())
         if self._tls is not None and self.transport.get_write_buffer_size():
             # Some versions of uvloop write only at the end of the loop's turn.
-            self._loop.call_later(GOODBYE_S, self.transport.abort)
+            self._loop.call_later(CLOSE_NOTIFY_S, self.transport.abort)
         else:
             self.transport.abort()
         self._wake()

@@ -137,7 +137,7 @@ class WorkerProcess:
                 os.setpriority(os.PRIO_PROCESS, self.pid, os.nice(0) + NICER)
             try:
                 self._writer.write(program.setup)
-                await self._attend(reader, lines)
+                await self._monitor(reader, lines)
             finally:
                 process.kill()
                 self.is_ready = False
@@ -149,7 +149,7 @@ class WorkerProcess:
         ended = f"signal {-code}" if code < 0 else f"exit code {code}"
         return f"it ended with {ended}. {self._reason}".strip()
 
-    async def _attend(
+    async def _monitor(
         self, reader: asyncio.StreamReader, lines: asyncio.StreamReader
     ) -> None:
         """Return when the worker has ended or hangs."""

@@ -110,7 +110,7 @@ class Adaptive(BalancingPolicy):
         super().__init__(random)
         self._pool: Pool | None = None
         self._records: dict[str, _Record] = {}
-        self._now_s, self._calls, self._unheard = 0.0, 0, 0
+        self._now_s, self._calls, self._picks_without_result = 0.0, 0, 0
         # The latency of the last success. It is assumed for an unknown instance.
         self._usual_s = 0.0
 
@@ -133,8 +133,8 @@ class Adaptive(BalancingPolicy):
         if len(picked_s) < MAX_UNREPORTED:
             picked_s.append(self._now_s)
         elif self._calls and not load(pool.ids[best]):
-            self._unheard += 1
-            if self._unheard == FORGOTTEN_AFTER:
+            self._picks_without_result += 1
+            if self._picks_without_result == FORGOTTEN_AFTER:
                 self._records.clear()
         return pool.places[best]
 
@@ -142,7 +142,7 @@ class Adaptive(BalancingPolicy):
         if self._pool is None or id not in self._pool.ranks:
             return
         self._now_s, self._calls = max(self._now_s, now_s), self._calls + 1
-        self._unheard = 0
+        self._picks_without_result = 0
         is_good = meaning in ("ok", "client_error")
         is_bad = meaning in ("failed", "rejected")
         if is_good:

@@ -85,10 +85,12 @@ class Ring:
         # A probe is a whole number, so the difference keeps the fraction of the point.
         number = int(nearest % 1.0 * MAX_IDS)
         if not self._is_even:
-            number = self._lightest(number, zip(gaps, probes, strict=True), nearest)
+            number = self._weighted_owner(
+                number, zip(gaps, probes, strict=True), nearest
+            )
         return self._order[number]
 
-    def _lightest(
+    def _weighted_owner(
         self, nearest: int, gaps: Iterable[tuple[float, float]], gap: float
     ) -> int:
         """Return the number of the id with the smallest distance / weight."""
@@ -102,9 +104,9 @@ class Ring:
             at = bisect_left(points, probe)
             while distance < reach:
                 number = int(distance % 1.0 * MAX_IDS)
-                figure = int(distance) / weights[number]
-                if figure < best or (figure == best and number < owner):
-                    owner, best = number, figure
+                score = int(distance) / weights[number]
+                if score < best or (score == best and number < owner):
+                    owner, best = number, score
                     reach = best * heaviest + 1.0
                 at += 1
                 distance = points[at] - probe
