@@ -1,1 +1,1 @@
-"""Reads the settings from a file and the environment, and checks them by one table."""
+"""Reads the settings from a file and the environment, and validates them."""

@@ -1,14 +1,14 @@
-"""Values as env files, shells and templates leave them in the environment. Pure.
+"""Cleans up environment values that come from env files or templates. Does no I/O.
 
-``docker --env-file`` and Kubernetes keep quotes. Neither they nor systemd know comments
-behind a value, and none of them replaces variables in it.
+``docker --env-file`` and Kubernetes keep the quotes around a value. Like systemd, they
+also keep a trailing comment, and do not expand variables.
 """
 
 import re
 
 from registry.support.parsing.placeholders import placeholder_in
 
-# Python's strip() takes no-break spaces, but none of these.
+# Invisible characters that str.strip() leaves in place (unlike no-break spaces).
 _INVISIBLE = "\u200b\u200e\u200f\u2060\ufeff"
 _QUOTED = re.compile(
     r"""(?:"([^"]*)"|'([^']*)'|[\u201c\u201e]([^\u201c\u201d]*)[\u201c\u201d])"""
@@ -21,7 +21,7 @@ def plain_value(text: str, *, may_hold_marks: bool = False) -> str:
     """Return a value without quotes, a comment, and blanks around it.
 
     With ``may_hold_marks`` a ``#`` can belong to the value, as in the name of a folder.
-    Raises ValueError if it is not clear what is meant.
+    Raises ValueError if the value is ambiguous.
 
     >>> plain_value("'30'  # seconds"), plain_value("30 # seconds"), plain_value('""')
     ('30', '30', '')
@@ -41,7 +41,7 @@ def plain_value(text: str, *, may_hold_marks: bool = False) -> str:
 
 
 def refuse_placeholder(text: str) -> None:
-    """Raise ValueError if a text holds a variable that nothing has replaced."""
+    """Raise ValueError if the text contains an unexpanded variable."""
     if left := placeholder_in(text):
         raise ValueError(
             f"still holds {left}, which should have been replaced by a value"
@@ -49,5 +49,5 @@ def refuse_placeholder(text: str) -> None:
 
 
 def is_quoted(text: str) -> bool:
-    """Tell if quotes surround a text, for secrets: they may belong to it."""
+    """True if the text is in quotes. In a secret, the quotes may be part of it."""
     return len(text) > 1 and _QUOTED.fullmatch(text) is not None

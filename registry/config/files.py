@@ -1,4 +1,4 @@
-"""Reads the files of a configuration: the JSON file, and that of a password."""
+"""Reads the JSON configuration file and the password file."""
 
 from pathlib import Path
 
@@ -19,7 +19,7 @@ def read_object(path: Path) -> dict[str, object]:
 def read_text(path: Path) -> str:
     """Return the text of a file.
 
-    Raises FileNotFoundError, and ValueError with the cause if there is something else.
+    Raises FileNotFoundError if it is missing, and ValueError for any other problem.
     """
     try:
         if path.is_dir():
@@ -44,7 +44,8 @@ def read_text(path: Path) -> str:
 def read_password(path: str) -> str:
     """Return the password in a file. Raises OSError, ValueError.
 
-    Several lines are one password, which a warning doubts: a replica must start.
+    Several lines count as one password. That causes only a warning, because the replica
+    must still start.
     """
     with Path(path).open("rb") as file:
         text = decode(file.read(MAX_PASSWORD_BYTES))

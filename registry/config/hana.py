@@ -1,4 +1,4 @@
-"""The kind of log sink that the settings choose, and mistakes in them. Pure."""
+"""Chooses the log sink from the HANA settings, and validates them. Does no I/O."""
 
 import re
 from urllib.parse import urlsplit
@@ -26,7 +26,7 @@ def transport_of(hana: HanaConfig) -> str:
 
 
 def mistakes(hana: HanaConfig) -> list[str]:
-    """Describe the first mistake because of which no logs could be sent."""
+    """Describe the first mistake that would prevent logs from being sent."""
     transport = transport_of(hana)
     if not transport:
         return []
@@ -65,12 +65,12 @@ def mistakes(hana: HanaConfig) -> list[str]:
 
 
 def is_refused_plaintext(url: str, hana: HanaConfig) -> bool:
-    """True if a secret for this URL would leave the machine unencrypted, unasked."""
+    """True if a secret would go to another machine in plaintext, without an opt-in."""
     parts = urlsplit(url)
     is_open = parts.scheme == "http" and not is_loopback(parts.hostname or "")
     return is_open and not hana.allow_plaintext
 
 
 def is_table(path: str) -> bool:
-    """Tell if the path of an address names a table, or nothing."""
+    """True if a URL's path is empty or a valid table name."""
     return not path.strip("/") or bool(_TABLE.fullmatch(path.strip("/")))

@@ -1,9 +1,10 @@
-"""Reads a configuration: defaults < JSON file < environment, every mistake at once.
+"""Loads the configuration, and reports all of its mistakes together.
 
-A mistake names its place ("env SERVICE_TTL", "config.json: service_ttl_seconds"), the
-value there, and what is allowed. An unknown name is only a warning, with the name that
-was probably meant: a replica must start even if a newer release added a setting.
-`registry config check` treats warnings as mistakes.
+The environment overrides the JSON file, which overrides the defaults. A mistake names
+its place ("env SERVICE_TTL", "config.json: service_ttl_seconds"), the value there, and
+what is allowed. An unknown name is only a warning, with the name that was probably
+meant: a replica must start even if a newer release added a setting. `registry config
+check` treats warnings as mistakes.
 """
 
 import json
@@ -50,9 +51,9 @@ _ANY_URL = {
     "cluster.advertise": ("http", "https"),
     "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
 }
-# Version 0.1.0 did not know these sections, so it started whatever they held.
+# Version 0.1.0 ignored these sections, so a malformed one is only a warning.
 _LATER_SECTIONS = frozenset(("dns", "xds"))
-# Where people write a user and a password in front of the host.
+# Settings in which people may write user:password@ before the host.
 _ADDRESSES = frozenset(
     (
         "bind_address",
@@ -79,7 +80,7 @@ class _Reading:
         self.warnings: list[str] = []
 
     def take(self, setting: Setting, raw: object, source: str, place: str) -> None:
-        """Parse one raw value; a later one replaces it."""
+        """Parse and store one raw value, replacing any earlier value of the setting."""
         try:
             if isinstance(raw, str) and not setting.secret:
                 refuse_placeholder(raw)
@@ -95,10 +96,10 @@ class _Reading:
     def take_alias(
         self, setting: Setting, raw: object, source: str, place: str, rival: str
     ) -> None:
-        """Take a value under a setting's second name, after that under its first.
+        """Store a value given under a setting's alias. Read the main name first.
 
-        ``rival`` is the source whose value must agree. Version 0.3.0 ignored the second
-        names, so a wrong value is only a warning.
+        If the source ``rival`` has set the main name, both values must agree. Version
+        0.3.0 ignored aliases, so an invalid value is only a warning.
         """
         tried, name = _Reading(self.home), setting.name
         tried.take(setting, raw, source, place)
@@ -116,7 +117,7 @@ class _Reading:
     def refuse(
         self, setting: Setting, raw: object, place: str, error: ValueError
     ) -> None:
-        """Note why a value cannot be used."""
+        """Record why a value is invalid."""
         if isinstance(raw, str) and _was_accepted(setting, raw):
             self.take_literally(setting, raw, place, "; ".join(error.args))
             return
@@ -125,20 +126,20 @@ class _Reading:
         # One argument per mistake, as a list can contain several.
         reasons = error.args
         if setting.name in _ADDRESSES and f"{HIDDEN}@" in shown:
-            # Other reasons may repeat a part of the password.
+            # Report only this reason, as the others may reveal part of the password.
             reasons = (NO_LOGIN,)
         self.mistakes += [f"{place}{shown}: {reason}" for reason in reasons]
 
     def take_literally(
         self, setting: Setting, text: str, place: str, reason: str
     ) -> None:
-        """Take a text as it was written, with a warning."""
+        """Store a text unparsed, and add a warning."""
         self.values[setting.name], self.origins[setting.name] = text.strip(), place
         self.warnings.append(f"{place} = {_shown(text)}: {reason}")
 
 
 def _was_accepted(setting: Setting, text: str) -> bool:
-    """Return True if version 0.1.0 took this text as it is.
+    """Return True if version 0.1.0 accepted this text unchanged.
 
     That version did not open every file, so it may have started with a wrong path. A
     text that looks like a key or token is never accepted: messages would repeat it.
@@ -154,7 +155,10 @@ def _was_accepted(setting: Setting, text: str) -> bool:
 
 
 def _is_url(text: str, schemes: tuple[str, ...]) -> bool:
-    """Raises ValueError. A URL with a login is refused: messages would repeat it."""
+    """True for a URL with one of the schemes. May raise ValueError.
+
+    A URL with a login is refused, because messages would reveal the password.
+    """
     url = urlsplit(text)
     has_place = bool(url.hostname) != (url.scheme == "file")
     return url.scheme in schemes and has_place and url.port != 0 and "@" not in text
@@ -197,8 +201,8 @@ def load(
 def read_unchecked(environ: Mapping[str, str]) -> Config:
     """Return the settings of a replica in this environment and working directory.
 
-    Nothing is checked or completed: what is missing or wrong has its default. This is
-    for commands that want to reach that replica.
+    Nothing is checked or completed: a missing or invalid setting gets its default. This
+    is for commands that want to reach that replica.
     """
     return _build(_read(environ, Path(), None))
 
@@ -265,7 +269,7 @@ def _warn_of_unknown(reading: _Reading, shown: str, name: str) -> None:
 def _take_respelled(
     reading: _Reading, shown: str, name: str, setting: Setting, value: object
 ) -> None:
-    """Take a key in another spelling, or warn.
+    """Store the value of a key that is spelled differently, or warn if it is invalid.
 
     Version 0.1.0 ignored such keys, so a wrong value must not prevent the start.
     """
@@ -286,10 +290,10 @@ def _take_respelled(
 def _keep_folder(
     reading: _Reading, base: Path, setting: Setting, written: object, place: str
 ) -> None:
-    """Keep the data folder that version 0.1.0 has made.
+    """Keep using a data folder that version 0.1.0 created.
 
-    That version took the name literally, with quotes, ``~`` and variables. Another
-    folder would be empty, as if the catalog were lost.
+    That version used the name literally, including quotes, ``~`` and variables. The
+    expanded name would lead to an empty folder, as if the catalog were lost.
     """
     if setting.name != _DATA_DIR or not isinstance(written, str):
         return
@@ -320,13 +324,13 @@ def _read_environment(
 
 
 def _env_value(setting: Setting, text: str) -> object:
-    """Return what a variable means. Raises ValueError."""
+    """Return the cleaned-up value of an environment variable. Raises ValueError."""
     if setting.secret:
         return text
     is_text = setting.parse in (parse_path, parse_text)
     value = plain_value(text, may_hold_marks=is_text)
     if not is_text and value[:1] in ("[", "{"):
-        # Templates write lists as JSON. An IPv6 address begins like one.
+        # Templates write lists as JSON. But an IPv6 address also begins with "[".
         with suppress(ValueError):
             return parse_json(value)
     return value
@@ -369,7 +373,10 @@ def _with_password(reading: _Reading, config: Config) -> Config:
 
 
 def _missing(hana: HanaConfig) -> Iterator[str]:
-    """Yield what log shipping lacks. The registry starts without it, and lines wait."""
+    """Yield reasons why logs cannot be shipped yet.
+
+    The registry starts anyway, and queues the log lines.
+    """
     transport = transport_of(hana)
     if hana.service_key_file and transport in ("odata", "hdbcli"):
         try:

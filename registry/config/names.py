@@ -1,13 +1,15 @@
-"""Which setting a name was meant to be, in the file and in the environment. Pure.
+"""Maps misspelled keys and variables to the intended settings. Does no I/O.
 
-In the file, other spellings of a key count: ``healthCheck.intervalSeconds``. In the
-environment they only give a warning, as a name there may belong to another program.
+In the file, other spellings of a key are accepted: ``healthCheck.intervalSeconds``. In
+the environment they only cause a warning, as the variable may belong to another
+program.
 
-People make such names from the keys of the file or from other software, or mistype
-them. ``SERVICE_REGISTRY_`` is our own prefix, so every unknown name with it counts. The
-names of the earlier registry have none, and an environment holds hundreds of variables
-of other programs. Of those, only names count that begin like ours and go on like ours,
-up to a letter or two: ``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
+People derive variable names from the file's keys or from other software, or mistype
+them. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown name that has
+it. The earlier registry's names have no prefix, and an environment holds hundreds of
+other programs' variables. So without the prefix, we warn only of names that begin like
+one of ours and have a similar ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``,
+``HANA_PASWORD``.
 """
 
 import difflib
@@ -51,7 +53,7 @@ OTHER_ENV: frozenset[str] = frozenset(
 KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
 _CLIENTS_FILE = "SERVICE_REGISTRY_TOKEN_FILE"
 _REPLICAS_FILE = "SERVICE_REGISTRY_TOKENS_FILE"
-# What other software calls them, behind our prefix.
+# Other software's words for our settings, which people append to our prefix.
 _OTHER_WORDS = {
     "ADDR": "SERVICE_REGISTRY_BIND",
     "CONFIG": "the option --config",
@@ -66,24 +68,25 @@ _OTHER_WORDS = {
     "TTL": "SERVICE_TTL",
     "XDS_PORT": "SERVICE_REGISTRY_XDS_BIND",
 }
-# As difflib measures it, from 0 to 1. Only typing errors reach these.
+# Minimum similarity, from 0 to 1 as in difflib. Only typos are this similar.
 _SIMILAR_PREFIX = 0.9
 _SIMILAR_END = 0.8
 _MAX_COMPARED_CHARS = 64
-# Images set HEALTHCHECK_INTERVAL and others for their own scripts.
+# Container images set HEALTHCHECK_INTERVAL and the like for their own scripts.
 _DOCKERS_WORD = "HEALTHCHECK"
 _SEPARATORS = re.compile(r"[^A-Za-z0-9]+")
 
 _KEYS = Names(BY_NAME)
 _SECTIONS = Names(SECTIONS)
-# For suggestions only.
+# Further names, used only for "did you mean" suggestions.
 _OTHER_KEYS = Names(
     [*BY_NAME, *SECTIONS],
     also={s.name.rpartition(".")[2]: s.name for s in SETTINGS}
     | {s.env: s.name for s in SETTINGS if s.env},
 )
 
-# Each Service gets these in all pods of its namespace; docker's --link makes some, too.
+# Kubernetes sets these variables for each Service, in all pods of its namespace.
+# Docker's --link sets some of them, too.
 _LINK = re.compile(r"\w+_PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?")
 _LINK_TO_SERVICE = re.compile(r"(\w+)_SERVICE_(HOST|PORT(_\w+)?)")
 
@@ -94,7 +97,7 @@ def setting_of(key: str) -> Setting | None:
 
 
 def section_of(key: str) -> str:
-    """Return the section that a key of the file means; '' if it is none."""
+    """Return the section that a key of the file names, or '' if it names none."""
     return _SECTIONS.meant(key) or ""
 
 
@@ -104,17 +107,18 @@ def meant_key(key: str) -> str:
 
 
 def is_comment(key: str) -> bool:
-    """Tell if a key is for people and editors, such as ``_comment`` and ``$schema``."""
+    """True for a key meant for people or editors, such as ``_comment``, ``$schema``."""
     return key.rpartition(".")[2].startswith(("_", "$", "#", "//"))
 
 
 def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Yield each variable that was meant for us, and the one to use instead.
+    """Yield each unknown variable that was meant for us, with the correct name.
 
-    The second text is empty if it is not clear, and names the key in the file if there
-    is no variable for that setting.
+    The correct name is empty if it is unclear. If the setting has no variable, it is
+    the setting's key in the file.
     """
-    # A replica whose file of tokens is given by the client's setting would be open.
+    # If the replica's tokens file is given in the client's variable by mistake, the API
+    # would be open to everyone.
     is_replicas = environ.get(_CLIENTS_FILE, "").strip(" \"'").endswith(".toml")
     if is_replicas and not environ.get(_REPLICAS_FILE):
         yield _CLIENTS_FILE, _REPLICAS_FILE
@@ -122,7 +126,7 @@ def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         if name in KNOWN or not environ[name].strip() or is_service_link(name, environ):
             continue
         words = [word for word in _SEPARATORS.split(name) if word]
-        rest = _behind_our_prefix(words)
+        rest = _after_our_prefix(words)
         if rest:
             yield name, _OURS.meant(rest) or _OURS.nearest(rest) or ""
             continue
@@ -134,7 +138,7 @@ def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 
 def is_service_link(name: str, environ: Mapping[str, str]) -> bool:
-    """Tell if Kubernetes has set this variable, as it does for each Service."""
+    """True for a variable that Kubernetes sets automatically for each Service."""
     if name.endswith("_PORT") and environ[name].startswith(
         ("tcp://", "udp://", "sctp://")
     ):
@@ -146,7 +150,7 @@ def is_service_link(name: str, environ: Mapping[str, str]) -> bool:
     return _LINK.fullmatch(name) is not None
 
 
-def _behind_our_prefix(words: list[str]) -> str:
+def _after_our_prefix(words: list[str]) -> str:
     """Return the rest of a name that begins with SERVICE_REGISTRY, perhaps mistyped."""
     for count in (1, 2):
         prefix = "".join(words[:count]).lower()[:_MAX_COMPARED_CHARS]
@@ -157,7 +161,7 @@ def _behind_our_prefix(words: list[str]) -> str:
 
 
 def _mistyped(letters: str, environ: Mapping[str, str]) -> str:
-    """Return what a name without our prefix was meant to be; '' if not for us."""
+    """Return the setting that an unprefixed name probably means, or ''."""
     for beginning, ends in _WITHOUT_PREFIX.items():
         end = letters.removeprefix(beginning)
         if end == letters or len(end) > _MAX_COMPARED_CHARS:
@@ -179,12 +183,12 @@ def _advice(setting: Setting) -> str:
 
 
 def _key(setting: Setting) -> str:
-    """Return the key in the file as people write it in the environment."""
+    """Return a setting's file key in the style of an environment variable."""
     return setting.name.upper().replace(".", "_")
 
 
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
-    """Return what may follow the beginning of a name, in lower case without ``_``."""
+    """Map the valid endings of a name, in lower case without ``_``, to settings."""
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}
     return also | {

@@ -1,8 +1,8 @@
-"""Parsers of single settings: text of the environment or a JSON value -> a typed value.
+"""Parsers that turn a variable's text or a JSON value into a typed setting.
 
 Each raises ValueError with a message that completes "<name> = <value>: ...", and with
 one argument per mistake. Both sources use the same parser, so a setting means the same
-in both. Pure.
+in both. Does no I/O.
 """
 
 import ipaddress
@@ -26,19 +26,19 @@ _DATACENTER = re.compile(DATACENTER_PATTERN)
 _ZONE = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*")
 _UNFIT = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 _COMMA = re.compile(r"[0-9],[0-9]")
-# Between the items of a list: a YAML text has one in each line.
+# Separators of list items. They include newlines, for multi-line YAML strings.
 _BETWEEN_ITEMS = re.compile(r"[,;\s]+")
-# As other servers write it: 8100, :8100 and *:8100.
+# A port without a host, as other servers accept it: 8100, :8100 and *:8100.
 _ONLY_PORT = re.compile(r"(?:\*?:)?([0-9]+)")
 _BROKEN_SCHEME = re.compile(r"https?(:?/|:$)", re.IGNORECASE)
-# How the content of a file with keys, certificates or tokens begins.
+# Matches a key, certificate or token that was given in place of a file name.
 _CONTENT = re.compile(r"-----BEGIN |srk1:|srt_[\w-]{20}")
 _WINDOWS_PATH = re.compile(r"[A-Za-z]:[\\/]")
 NO_LOGIN = "must not contain a user or password"
 MAX_TEXT_CHARS = 4096
-# Only a bound for reading; registry.config.rules decides which numbers are allowed.
+# Only a limit for parsing. registry.config.rules decides which sizes are allowed.
 MAX_PEERS = 64
-# Each connection of a health check is compared with all of them.
+# Limited because each health check connection is compared with every network.
 MAX_NETWORKS = 256
 # Half the length of a DNS name: the rest is for the service and its tag.
 MAX_ZONE_CHARS = 127
@@ -144,7 +144,7 @@ def whole_seconds(*, max_s: int) -> Parser:
 
 
 def _with_comma(value: object) -> str:
-    """Return what is wrong with a number with a comma; '' if there is none."""
+    """Return an error message if a number contains a comma, else ''."""
     if not isinstance(value, str) or _COMMA.search(value) is None:
         return ""
     return "has a comma: write 1.5 for one and a half, and 1000 for a thousand"
@@ -166,7 +166,7 @@ def count(*, min_count: int, max_count: int) -> Parser:
 
 
 def memory_mib(value: object) -> int:
-    """Parse a limit of memory. The bounds catch numbers of GiB and of bytes."""
+    """Parse a memory limit in MiB. The bounds catch values given in GiB or bytes."""
     number = scalars.whole_number(value)
     if number is None or not (number == 0 or 64 <= number <= 2**20):
         raise ValueError(
@@ -212,7 +212,7 @@ def _is_ipv6(host: str) -> bool:
 
 
 def _is_host(host: str) -> bool:
-    """Tell if a text is a host name or an IPv4 address; no name ends in a number."""
+    """True for a host name or IPv4 address. A host name never ends in a number."""
     if not host.rstrip(".").rpartition(".")[2].isdigit():
         return bool(_HOST.fullmatch(host))
     try:
@@ -251,7 +251,7 @@ def address(*, min_port: int = 1, is_own: bool = False) -> Parser:
 
 
 def _without_scheme(text: str) -> str:
-    """Return host:port of a URL that says no more than that."""
+    """Strip the scheme and a final slash from a URL, leaving host:port."""
     scheme, mark, rest = text.partition("://")
     if not mark:
         return text
@@ -326,7 +326,7 @@ def parse_peers(value: object) -> dict[str, Address]:
 
 
 def items(text: str) -> list[str]:
-    """Split a list, whatever is between its items."""
+    """Split a list at commas, semicolons or whitespace."""
     return [part for part in _BETWEEN_ITEMS.split(text) if part]
 
 
@@ -364,7 +364,7 @@ def networks(*, or_none: bool = False) -> Parser:
 
 
 def parse_web_url(value: object) -> str:
-    """Parse an http or https address. It must hold no password, as it is shown."""
+    """Parse an http or https URL. It is displayed, so it must hold no password."""
     text = _parse_url(value, ("http", "https"))
     if "?" in text or "#" in text:
         raise ValueError("must end with the host, the port or a path")

@@ -1,4 +1,4 @@
-"""The rules between several settings, and the values that follow from others.
+"""Validates combinations of settings, and derives the values that were not given.
 
 Messages use the names that the operator used or could use. The rules refuse clusters
 that would seem to work, but lose or leak data: an even number of voters, an open Raft
@@ -23,7 +23,7 @@ from registry.support.names.addresses import canonical_host, is_loopback, is_wil
 from registry.support.parsing.placeholders import placeholder_in
 
 LONE_NODE_ID = "registry"
-# As in `cluster.members`, which the command line must not load.
+# Repeats the constant in `cluster.members`, which the command line must not import.
 MAX_MEMBERS = 7
 READER_ID = "read-replica.service-registry"
 MEMBER_COUNTS = range(1, MAX_MEMBERS + 1, 2)
@@ -38,8 +38,8 @@ def find_mistakes(
 ) -> list[str]:
     """Describe every mistake in the combination of several settings.
 
-    ``failed`` names settings with invalid values, which are reported already. No rule
-    may judge their defaults.
+    ``failed`` names settings with invalid values, which are reported already. They hold
+    their defaults now, so the rules must skip them.
     """
     mistakes: list[str] = []
     if "cluster.peers" not in failed:
@@ -57,7 +57,7 @@ def find_mistakes(
 
 
 def _shared_port_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
-    """Compare the addresses of DNS and xDS with those of the listeners before them."""
+    """Report a DNS or xDS address whose port another listener already uses."""
     mistakes: list[str] = []
     taken = {"HTTP": config.bind_address, "Raft": _raft_bind(config.cluster)}
     for protocol, own, why in (
@@ -201,12 +201,12 @@ def _address_mistakes(
 def _place(where: Address) -> Address:
     """Return the same value for all spellings of an address."""
     host = canonical_host(where.host).rstrip(".")
-    # Other addresses of 127.0.0.0/8 differ: members may use the same port on them.
+    # Other addresses in 127.0.0.0/8 stay distinct: members may share a port on them.
     return Address("localhost" if host in ("127.0.0.1", "::1") else host, where.port)
 
 
 def _open_port_mistakes(cluster: ClusterSettings) -> list[str]:
-    """Without a key or TLS, every client of the Raft port could write the log."""
+    """Refuse an exposed Raft port without a key or TLS: anyone could write the log."""
     if (len(cluster.peers) <= 1 and not cluster.read_replica) or cluster.raft_key_file:
         return []
     if any(getattr(cluster, name) for name in _TLS):
@@ -308,7 +308,7 @@ def complete(
     if not cluster.node_id:
         derived["node_id"] = own_id
     if not cluster.data_dir:
-        # A member on the same machine must keep its folder.
+        # A read replica must not use the folder of a member on the same machine.
         suffix = f"-{cluster.node_id or own_id}" if cluster.read_replica else ""
         derived["data_dir"] = f"{state_directory(environ)}{suffix}"
     raft_bind = _raft_bind(cluster)
@@ -333,7 +333,7 @@ def _reader_id(config: Config) -> str:
 
 
 def with_http_port(config: Config, port: int) -> Config:
-    """Replace port 0 of a completed configuration by the one that the system chose."""
+    """Replace HTTP port 0 in a completed configuration with the actual port."""
     if config.bind_address.port != 0:
         return config
     advertise = config.cluster.advertise

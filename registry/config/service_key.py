@@ -22,7 +22,7 @@ MAX_FILES = 100
 XSUAA_TOKEN_PATH = "/oauth/token"
 # `cf service-key` prints this line before the key.
 _GREETING = re.compile(r"\AGetting key .*")
-# Stricter than Python's parser, whose messages repeat the text.
+# Checked before Python's URL parser, whose errors would reveal the text.
 _URL = re.compile(
     r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:\d{1,5})?(/[!-~]*)?", re.ASCII
 )
@@ -40,7 +40,10 @@ class Login:
 
 
 def read_login(hana: HanaConfig) -> Login:
-    """Return the login in the file or folder. Raises ValueError, without secrets."""
+    """Return the login in the file or folder.
+
+    Raises ValueError, whose message never contains a secret.
+    """
     name = hana.service_key_file
     if redact_path(name) != name and not os.path.lexists(name):
         raise ValueError(
@@ -120,7 +123,7 @@ def _client_in(texts: dict[str, str]) -> Login:
         identity, server = f"{texts['certificate']}\n{texts['key']}\n", "certurl"
     if not texts.keys() & {"tokenurl", server}:
         raise ValueError(f"names no token server: it needs a {server} or a tokenurl")
-    # Where a key has a tokenurl, its url is that of an API, which gets no secret.
+    # If a key has a tokenurl, its url points to an API, which must not get the secret.
     url = texts.get("tokenurl") or texts[server].strip().rstrip("/") + XSUAA_TOKEN_PATH
     return Login(texts["clientid"].strip(), secret, url.strip(), identity)
 

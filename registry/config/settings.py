@@ -23,7 +23,7 @@ class Address(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        """Write it as in settings, with IPv6 in brackets."""
+        """Format the address as in the settings, with IPv6 in brackets."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
 
@@ -62,7 +62,7 @@ class HealthCheckConfig(msgspec.Struct, frozen=True):
 
 
 class RegistrationConfig(msgspec.Struct, frozen=True):
-    """Side effects of a registration."""
+    """Settings for what a new registration does to existing ones."""
 
     exclusive_address: str = "warn"
 
@@ -75,7 +75,7 @@ class LoadBalancingConfig(msgspec.Struct, frozen=True):
 
     @property
     def defaults(self) -> Defaults:
-        """What these settings mean for policies."""
+        """The policy defaults that follow from these settings."""
         return Defaults.of(self.strategy, has_breakers=self.enable_circuit_breaker)
 
 
@@ -103,7 +103,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
 
 class HanaConfig(msgspec.Struct, frozen=True):
-    """Where logs are sent to; not sent if ``odata_url`` is empty."""
+    """Where logs are shipped. Shipping is off if ``odata_url`` is empty."""
 
     odata_url: str = ""
     transport: str = "auto"
@@ -128,14 +128,14 @@ class AuthConfig(msgspec.Struct, frozen=True):
 
 
 class MetricsConfig(msgspec.Struct, frozen=True):
-    """The metrics of each service."""
+    """Settings for per-service metrics."""
 
     max_services: int = 500
     open_details: bool = False
 
 
 class TlsConfig(msgspec.Struct, frozen=True):
-    """Encryption of the HTTP port. Invariant: certificate and key come together."""
+    """TLS for the HTTP port. The certificate and key are both set, or both empty."""
 
     cert_file: str = ""
     key_file: str = ""
@@ -150,7 +150,10 @@ class ConsulConfig(msgspec.Struct, frozen=True):
 
 
 class DnsConfig(msgspec.Struct, frozen=True):
-    """DNS; off without an address. ``zone`` is in lower case, without a final dot."""
+    """DNS settings. DNS is off without an address.
+
+    ``zone`` is in lower case, without a final dot.
+    """
 
     bind_address: Address | None = None
     zone: str = "consul"
@@ -170,9 +173,9 @@ class Config(msgspec.Struct, frozen=True):
     log_level: str = "info"
     log_format: str = "auto"
     request_deadline_seconds: float = 5.0
-    # Slightly more than 5 s: clients often use a connection each 5 s.
+    # Slightly more than 5 s, because many clients send a request every 5 s.
     connection_drain_seconds: float = 5.5
-    # With 0, only the limits that the kernel shows count.
+    # 0 means that only the limits reported by the kernel apply.
     memory_limit_mib: int = 0
     service_ttl_seconds: float = 300.0
     health_check: HealthCheckConfig = HealthCheckConfig()
@@ -192,7 +195,7 @@ class Loaded(msgspec.Struct, frozen=True):
     """A configuration, with the source of each value, and warnings."""
 
     config: Config
-    # Dotted name of every setting -> its source, for people.
+    # Maps each setting's dotted name to a readable description of its source.
     origins: dict[str, str]
     warnings: tuple[str, ...] = ()
 

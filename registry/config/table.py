@@ -1,4 +1,4 @@
-"""Every setting, once: file key, environment name, parser, meaning. A literal table.
+"""The table of all settings: file key, environment variable, parser and help text.
 
 `registry serve`, `registry config` and docs/reference/configuration.md all use it, so a
 setting that is not here does not exist. After a change, run `make settings`. The
@@ -45,7 +45,7 @@ class Setting:
     parse: Parser
     help: str
     secret: bool = False
-    # A second key in the file, and a second variable.
+    # An alternative file key and an alternative environment variable.
     alias: str = ""
     env_alias: str = ""
 
@@ -364,7 +364,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_path,
         "the login, instead of hana.username: a service key of SAP BTP, or the folder"
         " of a mounted binding or Secret",
-        secret=True,  # People give the key itself in place of the file's name.
+        secret=True,  # People may paste the key itself in place of the file name.
     ),
     Setting("hana.username", "HANA_USERNAME", parse_text, "user name at SAP HANA"),
     Setting(
@@ -407,7 +407,7 @@ _DEFAULTS = Config()
 
 
 def in_force(config: Config) -> dict[str, object]:
-    """Return the values that differ from the defaults, for the log: without secrets."""
+    """Return the values that differ from the defaults, with secrets hidden."""
     return {
         s.name: "(hidden)" if s.secret else render(value)
         for s in SETTINGS

@@ -14,21 +14,21 @@ import structlog
 
 from cluster.transport.lifetimes import Lifetime
 
-# The ports that certificates are for.
+# The purposes of certificates: the port that each one protects.
 HTTP, RAFT = "http", "raft"
 # Short, so that the warning is gone when an operator checks after a renewal.
 CHECK_EVERY_S = 2.0
 SOON_S = 14 * 86_400
-# A short-lived certificate ends soon when this share of its life is left. Tools renew
-# it earlier: SPIRE at 1/2, cert-manager, certbot and step at 1/3, Vault's agent at
-# 1/12.
+# A short-lived certificate counts as expiring soon when only this share of its lifetime
+# is left. Tools renew it earlier: SPIRE at 1/2, cert-manager, certbot and step at 1/3,
+# Vault's agent at 1/12.
 SHARE_LEFT = 1 / 15
 
 _log = structlog.stdlib.get_logger("registry.node.certificate_expiry")
 
 
 def ends_soon(lifetime: Lifetime, now_s: float) -> bool:
-    """Tell if the certificate should have been renewed by now."""
+    """True if the certificate should have been renewed by now."""
     begins_s, ends_s, _ = lifetime
     return ends_s - now_s < min(SOON_S, (ends_s - begins_s) * SHARE_LEFT)
 
@@ -55,7 +55,7 @@ class CertificateExpiry:
         self._in_force[purpose] = in_force
 
     def look(self, now_s: float) -> None:
-        """Check all certificates; log each one that ends soon, once."""
+        """Check all certificates, and log one warning for each that expires soon."""
         found = {purpose: look() for purpose, look in self._in_force.items()}
         self._seen = {p: lifetime for p, lifetime in found.items() if lifetime}
         former = self._ending
@@ -71,7 +71,7 @@ class CertificateExpiry:
                 )
 
     async def run(self) -> None:
-        """Check again and again until cancelled."""
+        """Check periodically until cancelled."""
         while True:
             self.look(time.time())
             await asyncio.sleep(CHECK_EVERY_S)

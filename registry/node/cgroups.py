@@ -11,7 +11,7 @@ class CpuQuota(NamedTuple):
     """A limit of CPU time."""
 
     cores: float
-    # The length of all periods so far in which the limit was reached.
+    # The total duration of the scheduler periods in which the limit was reached.
     throttled_s: float
 
 
@@ -50,7 +50,7 @@ def memory_limits_bytes(root: Path) -> Iterator[int]:
         for name in ("memory.max", "memory.limit_in_bytes"):
             with suppress(OSError, ValueError):  # Without a limit, the file says "max".
                 yield int((folder / name).read_text())
-        # Version 1 also tells the limits of groups above the mount, as on ECS.
+        # cgroup v1 also reports limits of groups above the mount, as on ECS.
         with suppress(OSError, ValueError):
             words = (folder / "memory.stat").read_text().split()
             yield int(words[words.index("hierarchical_memory_limit") + 1])

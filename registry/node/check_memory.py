@@ -1,8 +1,8 @@
-"""Fits the workers and the kept TLS connections of health checks into the memory.
+"""Limits health check workers and idle TLS connections to the spare memory.
 
-Both only save processor time, so they are gone before memory counts as low. Like the
-caches, connections may take as much as is still spare. So may the probes in flight,
-each of which can hang on a TLS connection.
+Both only save CPU time, so they are given up before memory counts as low. Like the
+caches, the connections may use whatever memory is spare. The same limit applies to
+probes in flight, as each can hang on a TLS connection.
 """
 
 import os
@@ -19,7 +19,7 @@ SPARE_BELOW_SHARE = 0.85
 
 
 def private_bytes(pid: int) -> int:
-    """Return a worker's memory, without the libraries that the replica maps, too."""
+    """Return a worker's memory, without libraries shared with the replica."""
     try:
         resident, shared = Path(f"/proc/{pid}/statm").read_bytes().split()[1:3]
     except OSError:
@@ -28,7 +28,7 @@ def private_bytes(pid: int) -> int:
 
 
 class CheckMemory:
-    """``kept`` has the connections of the replica's own prober."""
+    """Enforces the limits. ``kept`` holds the replica's own prober's connections."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class CheckMemory:
         self.workers_bytes = 0
 
     def fit(self, limit_bytes: int, replica_bytes: int) -> Iterator[None]:
-        """Measure the workers, and give up in steps what does not fit."""
+        """Measure the workers, and release in steps whatever exceeds the limit."""
         sizes = [self._measure(pid) for pid in self._pool.pids()]
         self.workers_bytes = sum(sizes)
         # A worker that is starting will still grow.

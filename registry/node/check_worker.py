@@ -1,8 +1,9 @@
-"""The program of a health check worker, and how a replica calls it.
+"""The program of a health check worker, and how a replica starts it.
 
-A worker may start months after its replica, and must still judge alike. So it gets the
-replica's settings and search path as they were at the start, and the certificate
-authorities that the replica uses. It refuses to run if its code has been replaced.
+A worker may start months after its replica, and must still reach the same results. So
+it gets the replica's settings and search path as they were at the start, and the
+certificate authorities that the replica uses. It refuses to run if its code has been
+replaced.
 """
 
 import asyncio
@@ -29,14 +30,14 @@ from registry.support.private_apis.uvloop_repair import RepairedUvloop
 from registry.telemetry import logs
 
 # Prefixes of the variables that Python, OpenSSL, c-ares, gRPC and the C library read.
-# Others may hold secrets.
+# Other variables may hold secrets, so a worker does not inherit them.
 INHERITED = (
     "PYTHON", "LD_", "DYLD_", "MALLOC_", "LANG", "LC_", "HOME", "SSL_CERT_", "OPENSSL_",
     "RES_OPTIONS", "LOCALDOMAIN", "HOSTALIASES", "CARES_", "GRPC_", "UV_USE_IO_URING",
 )  # fmt: skip
 _START = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import main; main()"
 _PR_SET_PDEATHSIG = 1
-# For `ps` and `top`. Linux keeps 15 bytes.
+# The name that `ps` and `top` show. Linux keeps only 15 bytes.
 PROCESS_NAME = "registry-checks"
 FLUSH_S = 1.0
 
@@ -45,16 +46,16 @@ class Setup(msgspec.Struct):
     """The first message to a worker."""
 
     health: HealthCheckConfig
-    # The content of the CA file, or else of the system's.
+    # The content of the configured CA file, or else of the system's CA file.
     authorities: bytes
-    # The size and time of each of the replica's modules.
+    # The size and mtime of each of the replica's modules, to detect replaced code.
     code: dict[str, tuple[int, int]]
 
 
 def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
-    """Read the authorities. The marks of the code stay those of ``former``."""
+    """Build a Setup with the current CA file. ``code`` is kept from ``former``."""
     authorities = b""
-    with suppress(OSError):  # The replica judges the file itself.
+    with suppress(OSError):  # The replica reports an unusable file elsewhere.
         if file := health.tls_ca_file or ssl.get_default_verify_paths().cafile:
             authorities = Path(file).read_bytes()
     return Setup(health, authorities, former.code if former else _code())
@@ -72,7 +73,7 @@ def program_of(setup: Setup) -> Program:
 
 
 def main() -> None:
-    """Work for the replica at the other end of stdin."""
+    """Run the health checks that the replica sends over stdin."""
     _defer_to_replica()
     with suppress(OSError):
         Path("/proc/self/comm").write_text(PROCESS_NAME)
@@ -81,7 +82,7 @@ def main() -> None:
     asyncio.set_event_loop(loop)
     loop.run_until_complete(_work())
     logs.flush(FLUSH_S)
-    os._exit(0)  # No thread of a library may hold the process up.
+    os._exit(0)  # Exit at once, so that no library thread can keep the process alive.
 
 
 async def _work() -> None:
@@ -98,7 +99,7 @@ async def _work() -> None:
 
 
 def _defer_to_replica() -> None:
-    """Die with the replica, or first if memory runs out, and never preempt it."""
+    """Make this process die with the replica, be OOM-killed first, and yield CPU."""
     if sys.platform == "linux":
         with suppress(OSError):
             ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -119,12 +120,16 @@ def _code() -> dict[str, tuple[int, int]]:
 
 
 def _tls_of(setup: Setup) -> ssl.SSLContext:
-    """OpenSSL reads a pipe like the file. From memory, it accepts fewer formats."""
+    """Build the TLS context, passing the CA certificates to OpenSSL through a pipe.
+
+    OpenSSL reads a pipe like the original file. From memory, it accepts fewer formats.
+    """
     if not setup.health.tls_verify:
         return health_checks.tls_of(setup.health)
     source, sink = os.pipe()
     file = f"/dev/fd/{source}"
-    Path(file).stat()  # OpenSSL would silently do without the system's file.
+    # Fail here: OpenSSL would silently ignore a missing SSL_CERT_FILE.
+    Path(file).stat()
 
     def write() -> None:
         with os.fdopen(sink, "wb") as pipe:

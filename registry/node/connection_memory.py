@@ -1,12 +1,12 @@
-"""Keeps the connections of HTTP and xDS within the memory that is really left.
+"""Keeps the HTTP and xDS connections within the memory that is really left.
 
-A process hardly shrinks when connections close, but new ones use that memory again. So
-its size alone does not say that connections must go. They go when the process *grows*
-beyond the ceiling, whether by connections or by the replicated state.
+A process hardly shrinks when connections close, but new connections reuse that memory.
+So its size alone is no reason to close connections. They are closed when the process
+*grows* beyond the ceiling, whether through connections or through the replicated state.
 
-The two ports share that memory, and the port with the heaviest user gives way: the
-other one may also count on what that user holds more than its own heaviest. Everything
-is counted in HTTP connections.
+The two ports share this memory, and the port with the heaviest client sheds first: the
+other port's allowance grows by the difference between their heaviest clients. All
+amounts are in units of one HTTP connection.
 """
 
 import asyncio
@@ -18,32 +18,33 @@ from registry.node.memory_keeper import resident_bytes, return_free_memory
 from registry.protocols.frontend import MemoryPool
 from registry.replication.context import ReplicaContext
 
-# The memory beyond the ceiling must take what a flood of connections adds in this time.
+# Must be short: a flood of connections in this time has to fit above the ceiling.
 LOOK_EACH_S = 0.1
 TRIM_EACH_S = 1.0
-# Caches and figures have given way before the process gets here (``memory_budget``).
+# ``memory_budget`` evicts caches and traffic metrics before the process gets this big.
 CEILING_SHARE = 0.93
-# Each port may always take this share: closing more would save too little.
+# Each port may always use this share: closing more connections would save little.
 LEAST_SHARE = 1 / 16
 # Less growth than this is noise.
 GROWTH_BYTES = 1024**2
-# What a connection with a stream takes.
+# The memory used by one connection with an event stream.
 PLAIN_BYTES, TLS_BYTES = 24_000, 80_000
-# The kernel's part of a socket counts for a container, but not for the process.
+# A socket's kernel memory counts towards a container's limit, but is not in the
+# process's resident size.
 KERNEL_BYTES = 4_000
 
 
 class ConnectionMemory:
-    """Runs on every replica."""
+    """Closes connections when memory runs out. Runs on every replica."""
 
     def __init__(self, limit_bytes: int, *, has_tls: bool) -> None:
         self._each_bytes = TLS_BYTES if has_tls else PLAIN_BYTES
         self._ceiling_bytes = CEILING_SHARE * limit_bytes
         self._least = LEAST_SHARE * limit_bytes / self._each_bytes
-        # The connections that the process has memory for without growing.
-        self._paid_for = 0.0
+        # How many connections fit into the memory that the process already has.
+        self._capacity = 0.0
         self._resident_bytes = 0
-        # The least that was used since connections last had to go.
+        # The lowest memory use since connections last had to be closed.
         self._mark_bytes = 0
         self._outgrown_bytes = 0
 
@@ -55,14 +56,15 @@ class ConnectionMemory:
     async def run(
         self, context: ReplicaContext, api: ApiServer, xds: MemoryPool | None
     ) -> None:
-        """Close what does not fit, until cancelled."""
+        """Close the connections that do not fit, until cancelled."""
         lane, trimmed_s = context.pacer.lane("connections"), -inf
         has_closed = False
         while True:
             await asyncio.sleep(LOOK_EACH_S)
             if has_closed and context.clock.now_s() >= trimmed_s + TRIM_EACH_S:
                 has_closed, trimmed_s = False, context.clock.now_s()
-                return_free_memory()  # Otherwise the state could not use it.
+                # Otherwise the replicated state could not use the freed memory.
+                return_free_memory()
             if (size_bytes := resident_bytes()) is not None:
                 async for _ in lane.paced(self.shed(size_bytes, api, xds)):
                     has_closed = True
@@ -70,7 +72,7 @@ class ConnectionMemory:
     def shed(
         self, resident_bytes: int, api: ApiServer, xds: MemoryPool | None
     ) -> Iterator[None]:
-        """Tell each port how much fits, and close the rest in steps."""
+        """Give each port its allowance, and close the excess connections in steps."""
         if xds is None:
             yield from api.shed(self.fitting(resident_bytes, api.connections))
             return
@@ -88,10 +90,10 @@ class ConnectionMemory:
         """Return how many connections fit, given that ``count`` are open now."""
         returned_bytes = max(0, self._resident_bytes - resident_bytes)
         self._resident_bytes = resident_bytes
-        self._paid_for = max(count, self._paid_for - returned_bytes / self._each_bytes)
+        self._capacity = max(count, self._capacity - returned_bytes / self._each_bytes)
         used_bytes = resident_bytes + int(sockets or count) * KERNEL_BYTES
         room = (self._ceiling_bytes - used_bytes) / self._each_bytes
         self._mark_bytes = min(self._mark_bytes, used_bytes)
         if room < 0 and used_bytes >= self._mark_bytes + GROWTH_BYTES:
-            self._paid_for, self._mark_bytes = count + room, used_bytes
-        return int(max(self._least, self._paid_for + max(0, room)))
+            self._capacity, self._mark_bytes = count + room, used_bytes
+        return int(max(self._least, self._capacity + max(0, room)))

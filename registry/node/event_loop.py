@@ -1,9 +1,9 @@
 """Chooses a replica's event loop: uvloop, unless that would kill the process.
 
-uvloop tries io_uring, and does without it if the call fails. But a filter of system
-calls may kill the caller instead. Our unit did so up to version 0.3.0, with a systemd
-that does not know io_uring, such as RHEL 8's. Only the calling thread dies there, so
-the replica would hang without a word. No setting keeps uvloop from that call.
+uvloop tries io_uring, and falls back if the call fails. But a seccomp filter may kill
+the caller instead. Our systemd unit did so up to version 0.3.0, with a systemd that
+does not know io_uring, such as RHEL 8's. Only the calling thread dies there, so the
+replica would hang silently. No setting keeps uvloop from that call.
 """
 
 import asyncio
@@ -18,8 +18,8 @@ import structlog
 from registry.support.private_apis.uvloop_repair import RepairedUvloop
 
 TRIAL_S = 10
-# It ends itself in time, as a newer Python may wait for a child with a newer system
-# call. If it is killed, it leaves no core dump.
+# The trial program sets its own alarm, because a parent-side timeout may need a newer
+# system call in a newer Python. It also turns off core dumps, in case it is killed.
 _TRIAL = f"""
 import resource, signal
 signal.alarm({TRIAL_S})
@@ -35,7 +35,7 @@ class LoopClock:
     """The time of the running event loop, and the wall clock for people."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        # Returns monotonic seconds. Not a method: each write calls it.
+        # Returns monotonic seconds. Bound directly for speed, as every write calls it.
         self.now_s = loop.time
 
     def wall_ms(self) -> int:
@@ -62,7 +62,7 @@ def _has_filter() -> bool:
 
 
 def _is_uvloop_killed() -> bool:
-    """Try it in a child process, which inherits the filter."""
+    """Start uvloop in a child process, which inherits the seccomp filter."""
     try:
         code = subprocess.call(
             [sys.executable, "-P", "-c", _TRIAL],
@@ -70,6 +70,6 @@ def _is_uvloop_killed() -> bool:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-    except OSError:  # Such as a limit of processes.
+    except OSError:  # For example, the limit on processes was reached.
         return False
     return code == -signal.SIGSYS

@@ -7,10 +7,10 @@ read, and whenever the catalog is clearly larger than ever before. Reference cou
 still frees frozen objects, but a frozen cycle stays for ever. So a catalog that shrinks
 and grows again is not frozen again.
 
-What comes and goes in large numbers must not rely on a freeze. It is a struct with
-``gc=False``, which the collector never visits: a registration, or a running check. We
-rejected freezing whenever many objects are new. On a busy replica that never ends, and
-each cycle of a long-lived connection would become a leak.
+Objects with a high turnover, such as registrations and running checks, must not rely on
+a freeze. They are structs with ``gc=False``, which the collector never visits. We
+rejected freezing whenever many objects are new. A busy replica would then freeze
+constantly, and each reference cycle of a long-lived connection would become a leak.
 """
 
 import asyncio
@@ -18,13 +18,14 @@ import gc
 from collections.abc import Callable
 
 GROWTH_PERCENT = 10
-# Registrations. Fewer do not slow a collection down; more would.
+# Bounds on the number of new registrations that triggers a freeze. Fewer than the first
+# do not slow a collection down; more than the second would.
 LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
-# Of the three generations. Reference counting frees nearly all garbage, so a collection
-# visits living objects: 5,000 take about 2 ms (see `bench callbacks`). A growing
-# catalog adds about 8 objects a registration, and they are frozen before the second
-# generation is collected.
+# The collector's thresholds for its three generations. Reference counting frees nearly
+# all garbage, so a collection visits living objects: 5,000 take about 2 ms (see `bench
+# callbacks`). A growing catalog adds about 8 objects a registration, and they are
+# frozen before the second generation is collected.
 THRESHOLDS = (5_000, 10, 50)
 
 
@@ -66,7 +67,7 @@ class Freezer:
         self._frozen_at = count
 
     async def run(self) -> None:
-        """Check the size again and again until cancelled."""
+        """Check the catalog's size periodically until cancelled."""
         while True:
             self.look()
             await asyncio.sleep(CHECK_EVERY_S)

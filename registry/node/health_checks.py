@@ -27,7 +27,7 @@ def rules_of(health: HealthCheckConfig) -> NetworkRules:
 
 
 def tls_of(health: HealthCheckConfig) -> ssl.SSLContext:
-    """Return how certificates are verified. Raises ValueError for an unusable file."""
+    """Return the TLS context for checks. Raises ValueError for an unusable file."""
     return tls_context(verify=health.tls_verify, ca_file=health.tls_ca_file)
 
 

@@ -1,8 +1,8 @@
-"""Keeps the keys of the issuers that entries of tokens need, in memory and on disk.
+"""Caches the public keys of the JWT issuers in use, in memory and on disk.
 
 A successful fetch replaces all keys of its source, so a withdrawn key stops working.
 After a failed fetch the former keys stay in force, however old they are. If an issuer
-gets a new source, the keys of its former one stay until the new one has given some.
+gets a new source, the old source's keys stay until the new source has returned keys.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ RENEW_EVERY_S = 300.0
 ON_DEMAND_EVERY_S = 10.0
 # The pause after a failure doubles from the first value to the second.
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 60.0
-# A replica without keys waits so long for them before it joins the cluster.
+# A replica without keys waits up to this long for them before it joins the cluster.
 START_WAIT_S = 10.0
 CHECK_EVERY_S = 1.0
 
@@ -70,7 +70,10 @@ class _Schedule:
 
 
 class IssuerKeys:
-    """Invariant: the gate's key sets hold the usable keys of ``_published``."""
+    """Fetches and stores the issuers' keys.
+
+    Invariant: the gate's key sets hold the usable keys of ``_published``.
+    """
 
     def __init__(
         self,
@@ -101,14 +104,18 @@ class IssuerKeys:
 
     @property
     def _kept(self) -> tuple[Issuer, ...]:
-        """Until the log is applied, the cluster's entries may need any issuer."""
+        """The issuers whose keys must be kept.
+
+        Until the replica has caught up, that is every declared issuer, as token entries
+        in the log may need any of them.
+        """
         tokens = self._gate.tokens
         if tokens is None or self._has_caught_up():
             return self._issuers
         return tokens.declared
 
     async def wait_for_first(self) -> None:
-        """Wait a while until each issuer has keys. ``run`` must be running."""
+        """Wait up to START_WAIT_S for each issuer's keys. ``run`` must be running."""
         with suppress(TimeoutError):
             async with asyncio.timeout(START_WAIT_S):
                 sources = self._logins.source_in_force
@@ -149,7 +156,7 @@ class IssuerKeys:
         return {"registry_issuer_keys": keys}
 
     def _follow_issuers(self) -> bool:
-        """Forget what no issuer needs. Return True if the file must be written."""
+        """Drop the keys that no issuer needs. Return True if the file must be saved."""
         issuers, logins = self._kept, self._logins
         former = logins.last_sources
         in_force = {issuer.name: logins.source_in_force(issuer) for issuer in issuers}
@@ -167,7 +174,7 @@ class IssuerKeys:
         return logins.last_sources != former
 
     def _begins(self, issuer: Issuer, now_s: float) -> bool:
-        """Return True if a fetch must begin now, and note that it does."""
+        """Return True if a fetch is due, and mark it as started."""
         schedule = self._schedules[issuer]
         if schedule.is_fetching:
             return False
@@ -189,7 +196,8 @@ class IssuerKeys:
             await self._save()
             if not known.keys:
                 raise ValueError("it publishes no usable key")
-        except Exception as error:  # No answer of an issuer may end the replica.
+        # A bad response from an issuer must never crash the replica.
+        except Exception as error:
             failure = redact(self._explained(issuer, error))
             if failure != schedule.failure:
                 _log.warning("Cannot fetch keys", issuer=issuer.name, reason=failure)
@@ -255,7 +263,7 @@ class IssuerKeys:
             _log.warning("Cannot store keys", file=str(self._file), reason=str(error))
 
     async def _save(self) -> None:
-        """Raises OSError."""
+        """Write the file if its content has changed. Raises OSError."""
         async with self._saving:
             content = self._content()
             if content != self._saved:

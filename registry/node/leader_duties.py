@@ -37,15 +37,15 @@ from registry.replication.separating import Separating
 from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 
-# The ports of new copies, and those of silent syncs, get one probe at a time for so
-# many of the health checks.
+# Port probes of new copies, and of silent syncs' copies, get 1/NEW_SHARE and
+# 1/SILENT_SHARE of the concurrency of health checks.
 NEW_SHARE, SILENT_SHARE = 24, 6
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
 
 class Duties(Listener):
-    """Builds the parts, and notes for them when each index was applied."""
+    """Builds the parts, and records when each index was applied, which they need."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class Duties(Listener):
         self._apply_times.note(index, self._lease_clock.read(self._clock.now_s()))
 
     def restored(self) -> None:
-        """Take everything in the snapshot as applied now."""
+        """Treat everything in the snapshot as applied just now."""
         self._apply_times.restart(self._catalog.index, self._lease_time_s())
 
     def _lease_time_s(self) -> float:
@@ -116,7 +116,7 @@ class Duties(Listener):
         return self._lease_clock.steady_s(self._clock.now_s())
 
     def limit_memory(self, spare_probes: int) -> None:
-        """Allow only so many more checks and opinions at once than always fit."""
+        """Allow ``spare_probes`` concurrent probes beyond the guaranteed minimum."""
         self.monitor.limit_memory(spare_probes)
         self._opinions.limit_memory(spare_probes)
 
@@ -132,7 +132,7 @@ class Duties(Listener):
         add_duty("separating", self._separating.run)
 
     async def _end_leases(self) -> None:
-        # First the lease clock must have seen that the leader changed.
+        # Give the lease clock time to notice the change of leader.
         await asyncio.sleep(2 * EACH_S)
         try:
             await self._expiry.run()
@@ -141,7 +141,7 @@ class Duties(Listener):
             raise
 
     async def run(self) -> None:
-        """Run what every replica does, until cancelled."""
+        """Run the tasks that every replica has, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._clock_feed.run())
             group.create_task(self._opinions.run())
@@ -164,5 +164,6 @@ class Duties(Listener):
 
 
 async def _end_sessions(expiry: SessionExpiry) -> None:
-    await asyncio.sleep(2 * EACH_S)  # As for leases.
+    # As in _end_leases: let the lease clock notice the new leader.
+    await asyncio.sleep(2 * EACH_S)
     await expiry.run()

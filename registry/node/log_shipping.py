@@ -20,7 +20,7 @@ SPOOL = "unsent-logs"
 
 
 def sink_of(hana: HanaConfig) -> Sink | None:
-    """Make the sink in the settings; None if lines only go to stdout.
+    """Build the configured sink, or return None if logs only go to stdout.
 
     Raises NotSupported.
     """
@@ -35,7 +35,7 @@ def _maker(transport: str) -> Callable[[Destination], Sink]:
 
 
 def target_of(hana: HanaConfig) -> Destination:
-    """Return where to send to, with the login that its file has now.
+    """Return the destination for logs, with the login freshly read from its file.
 
     Raises NotSupported if the service key cannot be used.
     """
@@ -58,14 +58,14 @@ def _login_of(hana: HanaConfig) -> Login:
         except ValueError as error:
             raise NotSupported(str(error)) from None
     if hana.password_file:
-        # While the file cannot be read, the password of the start is used.
+        # If the file cannot be read now, use the password that was read at startup.
         with suppress(OSError, ValueError):
             return Login(hana.username, read_password(hana.password_file))
     return Login(hana.username, hana.password)
 
 
 def refused_login(config: Config) -> RefusedLogin:
-    """Return what this machine's replica remembers of a refused login."""
+    """Return the replica's on-disk record of the last refused login."""
     return RefusedLogin(Path(config.cluster.data_dir) / SPOOL)
 
 

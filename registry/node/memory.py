@@ -1,7 +1,7 @@
-"""The memory that this process may use, and how much of keys and log fits into it.
+"""Finds this process's memory limit, and sizes the key store and Raft log to fit.
 
-All replicas hold the same keys, so a store that outgrows their memory would end all of
-them at once, and again at each start. ``memory_budget`` shares out what is left.
+All replicas hold the same keys, so a store that outgrows their memory would crash all
+of them at once, and again at each start. ``memory_budget`` shares out what is left.
 """
 
 import os
@@ -11,8 +11,8 @@ from cluster.config import Limits
 from registry.node.cgroups import memory_high_bytes, memory_limits_bytes
 from registry.state.keys.limits import MIB
 
-# What a replica needs without keys, and what a full store adds:
-# docs/operations/sizing.md.
+# The memory that a replica needs without keys, and the extra memory of a full key-value
+# store. See docs/operations/sizing.md.
 OTHER_BYTES, FULL_STORE_BYTES = 256 * MIB, 2048 * MIB
 MIN_ROOM_PCT = 1
 # A replica holds its Raft log in memory. Between these limits, the log's bounds grow
@@ -21,13 +21,13 @@ SHORTEST_LOG_AT_BYTES, LONGEST_LOG_AT_BYTES = 256 * MIB, 2048 * MIB
 
 
 def room_for_keys_pct(limit_bytes: int) -> int:
-    """Return the share of the limits of keys that fits into so much memory."""
+    """Return the percentage of the key-value store's limits that fits in memory."""
     fitting_pct = 100 * (limit_bytes - OTHER_BYTES) // FULL_STORE_BYTES
     return min(100, max(MIN_ROOM_PCT, fitting_pct))
 
 
 def log_limits(limit_bytes: int) -> Limits:
-    """Return the bounds of the Raft log for a replica with so much memory."""
+    """Return the bounds of the Raft log for a given memory limit."""
     share = min(1, max(limit_bytes, SHORTEST_LOG_AT_BYTES) / LONGEST_LOG_AT_BYTES)
     full = Limits()
     return Limits(
@@ -44,8 +44,9 @@ def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
 
 
 def planned_bytes(limit_bytes: int, root: Path = Path("/")) -> int:
-    """Return the memory that caches, workers and the log plan with.
+    """Return the memory size from which caches, workers and the log are sized.
 
-    A soft limit lowers it. Such a limit kills no replica, so it must refuse no keys.
+    A soft limit lowers it. A soft limit never kills a replica, so it does not reduce
+    the room for keys.
     """
     return min([limit_bytes, *memory_high_bytes(root)])

@@ -18,11 +18,11 @@ from registry.routing.canaries.verdicts.comparisons import is_running
 from registry.routing.traffic.meter import TrafficMeter
 from registry.support.bounded_map import BoundedMap
 
-# The reserve must take what a busy replica adds in this time.
+# Must be short: a busy replica's growth in this time has to fit into the reserve.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
-# A snapshot's state grows beside the old one up to this share of the limit. The process
-# may keep that size, so it is below ``quota_guard.RELIEVED_SHARE``.
+# While a snapshot is loaded next to the old state, the process may grow to this share
+# of the limit. It may stay that large, so this is below ``quota_guard.RELIEVED_SHARE``.
 BOTH_STATES_SHARE = 0.8
 
 # glibc keeps freed memory, and Python cannot use that for its small objects. This
@@ -39,7 +39,7 @@ def return_free_memory() -> None:
 
 
 def resident_bytes() -> int | None:
-    """Return the memory of this process; None without Linux or a free descriptor."""
+    """Return this process's resident memory, or None if /proc cannot be read."""
     try:
         pages = int(Path("/proc/self/statm").read_bytes().split()[1])
     except OSError:
@@ -48,7 +48,7 @@ def resident_bytes() -> int | None:
 
 
 def lacks_room_for_snapshot(limit_bytes: int) -> bool:
-    """True if a snapshot's state must not grow further beside the old state."""
+    """True if memory is too short to hold a snapshot's state beside the old state."""
     used_bytes = resident_bytes() or 0
     if lacks_room := used_bytes > BOTH_STATES_SHARE * limit_bytes:
         log.warning(
@@ -59,7 +59,7 @@ def lacks_room_for_snapshot(limit_bytes: int) -> bool:
 
 
 class MemoryKeeper:
-    """Runs on every replica."""
+    """Evicts caches and traffic metrics when memory is short. Runs on every replica."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class MemoryKeeper:
         checks: CheckMemory | None = None,
         guard: QuotaGuard | None = None,
     ) -> None:
-        """``figures`` are the tables besides ``traffic``."""
+        """``figures`` are the evictable tables of metrics besides ``traffic``."""
         self._catalog = context.catalog
         self._quotas = context.quotas
         self._clock = context.clock
@@ -88,14 +88,14 @@ class MemoryKeeper:
         self.budget = MemoryBudget(limit_bytes, (traffic, *figures), self._worth_of)
 
     async def run(self) -> None:
-        """Look again and again until cancelled."""
+        """Check the memory periodically until cancelled."""
         while True:
             self._quotas.follow_growth()
             await self.look()
             await asyncio.sleep(LOOK_EACH_S)
 
     async def look(self) -> None:
-        """Evict what does not fit now."""
+        """Measure the process, and evict whatever exceeds the budget."""
         self._resident_bytes = self._measure() or self._resident_bytes
         was_low = self.budget.is_low
         steps = chain(self._enforce(), self._free_replaced())
@@ -127,9 +127,9 @@ class MemoryKeeper:
         yield from self.budget.enforce(used_bytes)
 
     def make_room(self) -> Iterator[None]:
-        """Free memory in steps, before a snapshot's state grows beside ours.
+        """Free memory in steps, before a snapshot is loaded next to the current state.
 
-        Most figures begin again after a snapshot anyway.
+        Most traffic metrics are reset after a snapshot anyway.
         """
         yield from self._free_replaced()
         if self._resident_bytes > self.budget.limit_bytes / 3:

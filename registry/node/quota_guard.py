@@ -1,11 +1,12 @@
 """Lowers the quota of the replicated state while the process has no room to grow.
 
-Python keeps the memory of removed small objects for new small ones. So large values
-that follow a leak of small ones need more memory than ``quotas.memory_model`` plans.
+Python keeps the memory of removed small objects for new small ones. So if many small
+values are removed and large ones follow, the process needs more memory than
+``quotas.memory_model`` predicts.
 
-A replica holds what the others accept, too. So all replicas lower their quotas while
-any member reports ``SHORT``. For the same reason, a read replica with more memory than
-its feeder accepts only as much as the feeder would.
+Every replica must also store the writes that the others accept. So all replicas lower
+their quotas while any member reports ``SHORT``. For the same reason, a read replica
+with more memory than its feeder accepts only as much as the feeder would.
 """
 
 from collections.abc import Callable
@@ -17,12 +18,15 @@ from registry.limits.quotas.memory_model import MIB, quota_bytes, state_bytes
 from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
-# Shares of the memory limit, without caches, figures and connections, which give way.
+# Memory counts as short above the first share of the limit, until it falls below the
+# second. Caches, traffic metrics and connections do not count, as they can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# The share must stay low for this long, as it swings when connections come and go. Each
-# short relief would let a leak grow, and hide the leak from `registry doctor`.
+# Memory use must stay low for this long before the quota is restored, as it swings with
+# the connections. Each short relief would let a leak grow, and hide the leak from
+# `registry doctor`.
 RELIEVED_FOR_S = 30.0
-# The quota stays above both, so that light users keep a reserve.
+# The quota is never lowered below this share of the usual quota, nor below this size,
+# so that small clients can still write.
 LEAST_SHARE, LEAST_BYTES = 1 / 4, 16 * MIB
 
 SHORT = "memory_short"
@@ -31,7 +35,10 @@ log = structlog.get_logger()
 
 
 class QuotaGuard:
-    """``limit_bytes`` is the limit at which the replica is killed."""
+    """Adjusts the quota.
+
+    ``limit_bytes`` is the limit at which the replica is killed.
+    """
 
     def __init__(
         self,
@@ -47,7 +54,7 @@ class QuotaGuard:
         self._short_until_s = -inf
 
     def problems(self) -> tuple[str, ...]:
-        """Return the code for `degraded`, which the other members hear of."""
+        """Return the code for `degraded`, which is also sent to the other members."""
         return (SHORT,) if self._is_short else ()
 
     def would_lower(self, used_bytes: int) -> bool:
@@ -55,15 +62,17 @@ class QuotaGuard:
         return not self._is_short and self._share(used_bytes) > SHORT_SHARE
 
     def fit(self, used_bytes: int) -> None:
-        """Set the quota. ``used_bytes``: the process without caches and figures."""
+        """Set the quota. ``used_bytes`` excludes caches and traffic metrics."""
         context, quotas = self._context, self._context.quotas
         share, now_s = self._share(used_bytes), context.clock.now_s()
         if share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE):
             self._short_until_s = now_s + RELIEVED_FOR_S
         self._is_short = now_s < self._short_until_s
         conditions = [m.condition for m in context.view().members if m.condition]
-        if told := [c.memory_limit_bytes for c in conditions if c.memory_limit_bytes]:
-            self._follow_limit(min(self._limit_bytes, *told))
+        if limits_bytes := [
+            c.memory_limit_bytes for c in conditions if c.memory_limit_bytes
+        ]:
+            self._follow_limit(min(self._limit_bytes, *limits_bytes))
         must_lower = self._is_short or any(SHORT in c.degraded for c in conditions)
         if must_lower and not self._is_lowered:
             held = state_bytes(context.catalog, context.keys.store, context.locks.store)

@@ -15,7 +15,8 @@ from registry.config.table import SETTINGS, value_of
 from registry.node.replica import RAFT_FILES_UNCHECKED
 from registry.node.tls_and_tokens import Mark, mark_of
 
-# The settings that name files, by what a running replica does after a change.
+# The settings that name files. A running replica reloads the files in READ_AGAIN; those
+# in READ_ONCE need a restart.
 READ_AGAIN = (
     "auth.tokens_file",
     "tls.cert_file",
@@ -27,7 +28,7 @@ READ_AGAIN = (
     "cluster.raft_tls_key_file",
     "cluster.raft_tls_ca_file",
 )
-# The files of the login to SAP HANA are in neither list: each batch reads them.
+# The SAP HANA login files are in neither list: they are read for each batch of logs.
 READ_ONCE = ("hana.tls_ca_file",)
 # A reload that takes longer is logged as stuck. Ten thousand tokens take seconds.
 SLOW_S = 15.0
@@ -37,7 +38,7 @@ _log = structlog.stdlib.get_logger("registry.node.reload")
 
 
 class Reload:
-    """Knows the files and settings of the start, and what has changed since."""
+    """Compares files and settings with their earlier state, and logs the changes."""
 
     def __init__(
         self,

@@ -1,6 +1,7 @@
 """Builds the replicated log of one replica from its settings.
 
-Reports of the cluster become log lines here, and fatal errors end the process.
+Events that the cluster package reports become log lines here, and fatal errors end the
+process.
 """
 
 import asyncio
@@ -54,7 +55,7 @@ from registry.version import VERSION
 EXIT_FATAL = 70
 FLUSH_S = 1.0
 REJECTED_EVERY_S = 10.0
-# Reports of the cluster that need an operator.
+# The cluster's events that need an operator's attention.
 WARNINGS = frozenset(
     {
         "a damaged file is written anew",
@@ -91,7 +92,7 @@ ERRORS = frozenset(
     }
 )
 
-# As in COMPLAINTS of ``registry.wire.advice``.
+# Problem codes. Their texts are in COMPLAINTS of ``registry.wire.advice``.
 RAFT_FILES_INVALID = "raft_files_invalid"
 RAFT_FILES_UNCHECKED = "raft_files_unchecked"
 RAFT_CERTIFICATE_REFUSED = "raft_certificate_refused"
@@ -128,14 +129,14 @@ class Replication:
         self._lock = _locked(directory, is_needed=not cluster.read_replica)
         library.install()
         loop = asyncio.get_running_loop()
-        # Done when this replica must stop, since it was removed from the cluster. A
-        # read replica starts over then.
+        # Resolves when this replica was removed from the cluster and must stop. A read
+        # replica then starts over.
         self.removal: asyncio.Future[str] = loop.create_future()
         self.links = _links(cluster)
         self.syncs = SyncTimes(loop.time)
-        # Returns the codes of what is wrong with this replica, for the others to show.
+        # Returns this replica's problem codes, which the other replicas show.
         self.degraded: Callable[[], Sequence[str]] = tuple
-        # Returns the digest of its tokens, for the others to compare.
+        # Returns a digest of this replica's tokens, which the other replicas compare.
         self.access_digest: Callable[[], str] = str
         self.is_overloaded: Callable[[], bool] = bool
         surroundings = Surroundings(
@@ -342,7 +343,7 @@ def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
 
 
 def report(event: str, fields: dict[str, object]) -> None:
-    """Log a report of the cluster."""
+    """Log an event that the cluster reports."""
     write = log.info
     if event in WARNINGS | ERRORS:
         write = log.error if event in ERRORS else log.warning

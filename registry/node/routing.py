@@ -27,7 +27,7 @@ from registry.state.catalog.commands import Key
 
 
 class Routing:
-    """Everything of `registry/routing` for one replica."""
+    """Holds all parts of `registry/routing` for one replica."""
 
     def __init__(
         self,
@@ -39,11 +39,13 @@ class Routing:
         check_soon: Callable[[Key], None],
         steady_s: Callable[[], float],
     ) -> None:
-        """``incarnation``: differs after each start of this replica; part of pick ids.
+        """Build the parts.
 
-        ``strategy`` and ``has_breakers``: where the policy of a service does not say.
-        ``check_soon(key)``: check the health of an instance soon, if this replica
-        leads. ``steady_s()``: for how long it has kept up with the log without a break.
+        ``incarnation`` is new at each start of this replica, and is part of pick ids.
+        ``strategy`` and ``has_breakers`` are the defaults for services whose policy
+        does not set them. ``check_soon(key)`` schedules an early health check of an
+        instance, if this replica leads. ``steady_s()`` returns how long the replica has
+        kept up with the log without a break.
         """
         self.leases = leases = PickLeases(context.view().node_id, incarnation)
         self._gatherer = OutcomeGatherer(context, leases, is_enabled=has_breakers)
@@ -70,7 +72,7 @@ class Routing:
         self.outliers = OutlierDetection(context, check_soon, is_enabled=has_breakers)
 
     async def run(self) -> None:
-        """Run the work of every replica until cancelled."""
+        """Run the tasks that every replica has, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._gatherer.run())
             group.create_task(self._permits.exchange.run())

@@ -1,12 +1,13 @@
-"""What the signals of people and supervisors mean to a replica.
+"""Handles the signals that a replica receives.
 
     SIGTERM, SIGINT, SIGQUIT   stop; a second one: do not wait for clients
     SIGHUP                     read the files of tokens, certificates and keys again;
                                stop if the replica's terminal was closed
     SIGUSR1, SIGUSR2           nothing: there is no log file to open again
 
-Each is logged. Signals are held from the first moment on, as their default action would
-end the process without a word; process 1 of a container would not even notice.
+Each signal is logged. Signals are caught and queued from the very start: their default
+action would end the process silently, and as process 1 of a container it would ignore
+them.
 """
 
 import asyncio
@@ -31,16 +32,16 @@ class Signals:
     """
 
     def __init__(self) -> None:
-        """Hold all signals. Only in the main thread."""
+        """Start queueing all signals. Call this only in the main thread."""
         self.stop, self.hurry = asyncio.Event(), asyncio.Event()
         self.reload = asyncio.Event()
-        # Under `nohup` the replica is to outlive its terminal.
+        # Under `nohup`, the replica must outlive its terminal.
         ignores_hangup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         self._ends_with_terminal = not ignores_hangup and _has_terminal()
         self._held: list[signal.Signals] = []
         for number in HANDLED:
             signal.signal(number, self._hold)
-        # Those that came while the program was loaded come now.
+        # This delivers the signals that arrived while the program was loading.
         signal.pthread_sigmask(signal.SIG_UNBLOCK, HANDLED)
 
     def _hold(self, number: int, _frame: FrameType | None) -> None:
@@ -48,7 +49,7 @@ class Signals:
             self._held.append(signal.Signals(number))
 
     def listen(self) -> None:
-        """Handle signals on the running event loop from now on, and those held."""
+        """Handle signals on the running event loop, starting with the queued ones."""
         loop = asyncio.get_running_loop()
         for number in HANDLED:
             loop.add_signal_handler(number, self.handle, number)
@@ -80,7 +81,7 @@ class Signals:
 
 
 def _has_terminal() -> bool:
-    """Tell if this process has a controlling terminal."""
+    """True if this process has a controlling terminal."""
     try:
         os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY))
     except OSError:

@@ -1,4 +1,4 @@
-"""Tells systemd how this replica is, and that its event loop still turns.
+"""Sends this replica's status and watchdog pings to systemd.
 
 To systemd a service is "active" while its process exists. With these messages,
 `systemctl status` also shows what the replica itself says, and a process that hangs is
@@ -15,8 +15,8 @@ from registry.ports import ClusterView
 from registry.replication.readiness import degraded, is_leader_silent
 
 EACH_S = 5.0
-# As in the liveness probe of k8s/base/statefulset.yaml. The unit does not set it, since
-# an older version under the same unit sends no signs of life.
+# The watchdog timeout, as in the liveness probe of k8s/base/statefulset.yaml. The unit
+# file does not set it, since an older version under the same unit sends no pings.
 HANGS_AFTER_S = 60
 
 
@@ -27,7 +27,7 @@ async def keep_informed(
     address = environment.get("NOTIFY_SOCKET", "")
     if not address:
         return
-    if address.startswith("@"):  # in the abstract namespace
+    if address.startswith("@"):  # A socket in the abstract namespace.
         address = f"\0{address[1:]}"
     each_s, first = EACH_S, f"WATCHDOG_USEC={HANGS_AFTER_S * 1_000_000}\n"
     own_us = environment.get("WATCHDOG_USEC", "")
@@ -37,7 +37,7 @@ async def keep_informed(
         sender.setblocking(False)
         while True:
             message = f"{first}WATCHDOG=1\nSTATUS={state_of(view())}"
-            with suppress(OSError):  # The next one follows soon.
+            with suppress(OSError):  # A lost message is fine, as the next follows soon.
                 sender.sendto(message.encode(), address)
                 first = ""
             await asyncio.sleep(each_s)

@@ -1,4 +1,4 @@
-"""How often a CPU limit has lately stopped this replica, for `registry doctor`."""
+"""Measures how much a CPU limit has recently throttled us, for `registry doctor`."""
 
 import asyncio
 from collections import deque
@@ -11,7 +11,10 @@ LOOK_EVERY_S, LOOKS = 3.0, 10
 
 
 class Throttling:
-    """``latest`` is None without a limit, and before the second look."""
+    """Samples CPU throttling.
+
+    ``latest`` is None if there is no limit, and before the second sample.
+    """
 
     def __init__(
         self, limits: Callable[[], list[cgroups.CpuQuota]] = cgroups.cpu_quotas
@@ -21,13 +24,13 @@ class Throttling:
         self.latest: CpuLimit | None = None
 
     async def run(self) -> None:
-        """Look until cancelled. The limit may change meanwhile."""
+        """Take samples until cancelled. The limit may change at any time."""
         while True:
             self.look(asyncio.get_running_loop().time())
             await asyncio.sleep(LOOK_EVERY_S)
 
     def look(self, now_s: float) -> None:
-        """Compare the counters of the lowest limit with those of half a minute ago."""
+        """Measure the throttling under the lowest CPU limit in the last half minute."""
         quota, self.latest = min(self._limits(), default=None), None
         if quota is None:
             self._looks.clear()

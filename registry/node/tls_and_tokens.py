@@ -44,7 +44,7 @@ class WatchedFiles:
         self._lock = threading.Lock()
 
     def look(self) -> None:
-        """Check once. A file counts as changed when it stays the same for one check."""
+        """Check once. A changed file counts only once two checks see it the same."""
         with self._lock:
             marks, last = self._look(), self._last
             self._last = marks
@@ -68,7 +68,7 @@ class WatchedFiles:
             self._changed()
 
     async def run(self, every_s: float = CHECK_EVERY_S) -> None:
-        """Check again and again until cancelled.
+        """Check periodically until cancelled.
 
         The checks run in a thread: ten thousand tokens take seconds to read, and a
         volume may hang. A leader that blocked its event loop so long would be replaced.
@@ -82,7 +82,7 @@ class WatchedFiles:
 
 
 def mark_of(path: Path) -> Mark:
-    """Return values that change with a file, or with a folder of tokens."""
+    """Return a fingerprint that changes with a file, or with a folder of tokens."""
     try:
         return tuple((file.name, _mark_of_file(file)) for file in files_in(path))
     except OSError:
@@ -90,7 +90,7 @@ def mark_of(path: Path) -> Mark:
 
 
 def _mark_of_file(file: Path) -> Mark:
-    """Return values that change with a file or its permissions; None: no file."""
+    """Return a fingerprint of a file and its permissions, or None if it is missing."""
     try:
         status = file.stat()
     except OSError:
@@ -103,13 +103,16 @@ TOKENS_INVALID = "tokens_file_invalid"
 TLS_INVALID = "tls_files_invalid"
 CHECK_CA_INVALID = "check_ca_file_invalid"
 HTTP_REFUSED = "http_certificate_refused"
-LOOK_AS_A_CLIENT_EVERY_S = 60.0
+VALIDATE_EVERY_S = 60.0
 
 _log = structlog.stdlib.get_logger("registry.node.tls_and_tokens")
 
 
 class Protection:
-    """Invariant: ``gate`` and ``certificates`` come from valid files."""
+    """Holds the HTTP port's tokens and certificates, and reloads them on change.
+
+    Invariant: ``gate`` and ``certificates`` come from valid files.
+    """
 
     def __init__(self, config: Config) -> None:
         """Raises ValueError with the reason if a file cannot be used."""
@@ -138,13 +141,13 @@ class Protection:
             def renew() -> None:
                 certificates.renew()
                 self._lifetime = lifetime_in(cert_file)
-                self._look_as_a_client()
+                self._validate_certificate()
 
             self._tls_files = self.watch(list(files.paths), TLS_INVALID, renew)
             self.expiry.follow(HTTP, lambda: self._lifetime)
 
     def is_open_at(self, where: Address) -> bool:
-        """Tell if other machines need neither a token nor a certificate."""
+        """True if other machines need neither a token nor a certificate."""
         certificates = self.certificates
         is_trusting = (
             certificates is None or certificates.context.verify_mode is ssl.CERT_NONE
@@ -167,11 +170,11 @@ class Protection:
             )
 
     def problems(self) -> dict[str, str]:
-        """Return what is wrong with files, and which certificates end soon; by code."""
+        """Return file problems and certificates that expire soon, by code."""
         return self._problems | self._refused | self.expiry.problems()
 
     def look(self) -> None:
-        """Read the files again that have changed."""
+        """Reload the files that have changed."""
         for watched in self._watched:
             watched.look()
 
@@ -187,10 +190,10 @@ class Protection:
                 group.create_task(watched.run())
             group.create_task(self.expiry.run())
             if self.certificates is not None:
-                group.create_task(self._keep_looking_as_a_client())
+                group.create_task(self._keep_validating_certificate())
 
-    def _look_as_a_client(self) -> None:
-        """Check the certificate in use, and log what has become wrong."""
+    def _validate_certificate(self) -> None:
+        """Validate the certificate in use as a client would, and log new problems."""
         assert self.certificates is not None
         former, flaws = self._flaws, self.certificates.flaws()
         self._flaws = flaws
@@ -199,7 +202,8 @@ class Protection:
         is_reported = flaws.itself and not has_ended
         self._refused = {HTTP_REFUSED: flaws.itself} if is_reported else {}
         if flaws != former and flaws != NO_FLAWS:
-            # Clients may trust an authority that this machine does not know.
+            # An unknown CA is only worth an info line: clients may trust a CA that this
+            # machine does not.
             write = _log.warning if flaws.itself or flaws.name else _log.info
             write(
                 "Clients may refuse the certificate",
@@ -209,13 +213,13 @@ class Protection:
                 hint="docs/operations/security.md#renew-the-certificates",
             )
 
-    async def _keep_looking_as_a_client(self) -> None:
+    async def _keep_validating_certificate(self) -> None:
         """Check the dates again: a refused new certificate may have become valid."""
         while True:
-            await asyncio.to_thread(self._look_as_a_client)
+            await asyncio.to_thread(self._validate_certificate)
             if self._flaws.itself and TLS_INVALID in self._problems:
                 await asyncio.to_thread(self._tls_files.read_again)
-            await asyncio.sleep(LOOK_AS_A_CLIENT_EVERY_S)
+            await asyncio.sleep(VALIDATE_EVERY_S)
 
     def watch(
         self, files: list[Path], problem: str, renew: Callable[[], None]
