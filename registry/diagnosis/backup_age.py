@@ -1,6 +1,7 @@
-"""Tells from the times of the latest backups whether regular backups have stopped.
+"""Detects from the times of the latest backups whether regular backups have stopped.
 
-The registry does not know the schedule of a backup job, so it looks for a rhythm.
+The registry does not know the schedule of a backup job, so it looks for a regular
+interval.
 """
 
 from collections.abc import Iterable
@@ -9,22 +10,25 @@ from itertools import pairwise
 from registry.wire.cluster import LastBackup
 from registry.wire.times import time_of
 
-# Backups that are closer together count as one, such as those of several machines.
+# Backups closer together than this count as one, for example from several machines.
 SAME_BACKUP_MS = 30_000
-# Two gaps in a row that differ by no more than this share show a schedule.
+# Backups count as scheduled if two consecutive gaps differ by at most this share.
 EVEN_SHARE = 0.1
 # One backup may be missed, and the next may take a little longer.
 OVERDUE_AFTER_GAPS = 2.5
 
 
 def last_backup(saved_ms: Iterable[int], now_ms: int) -> LastBackup | None:
-    """Judge the times of the latest backups, oldest first. None if there are none."""
+    """Return the last backup's age and whether the next is overdue, or None if none.
+
+    ``saved_ms`` holds the times of the latest backups, oldest first.
+    """
     if not (times := list(saved_ms)):
         return None
     gaps = [abs(later - earlier) for earlier, later in pairwise(times)]
     is_regular = any(abs(a - b) <= EVEN_SHARE * max(a, b) for a, b in pairwise(gaps))
     age_ms = max(0, now_ms - times[-1])
-    # The longest gap may be an earlier failure. One that recurs belongs to the
-    # schedule, as a weekend does.
+    # Use the second-longest gap, as the longest may be an earlier failure. A long gap
+    # that recurs, such as a weekend, is part of the schedule.
     is_overdue = is_regular and age_ms > OVERDUE_AFTER_GAPS * sorted(gaps)[-2]
     return LastBackup(time_of(times[-1]), age_ms, is_overdue)

@@ -1,4 +1,4 @@
-"""Explains why a name does not reach a registration; see ``name_claims``."""
+"""Explains why a registration is blocked from a name; see ``name_claims``."""
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
@@ -19,22 +19,29 @@ _UNNAMED = "another service"
 
 
 def barred_warnings(registration: Registration | None) -> list[str]:
-    """Describe each bar without naming the older service, which may be hidden."""
+    """Return a warning for each name that the registration is blocked from.
+
+    The warnings do not name the older service, which the client may not be allowed to
+    see.
+    """
     if registration is None or not registration.bars:
         return []
     advice = f"see `registry why {registration.name}`"
     return [
         f"{_text(bar, registration.name, _UNNAMED)}; {advice}"
-        for bar in _deciding(registration)
+        for bar in _relevant_bars(registration)
     ]
 
 
 def barred_findings(
     catalog: Catalog, instances: Iterable[Instance], sees: Callable[[str], bool]
 ) -> tuple[Finding, ...]:
-    """Return the first few findings. ``sees``: the reader may know of a service."""
+    """Return findings for the first few blocked names.
+
+    ``sees`` returns True for the services that the client may discover.
+    """
     barred = (i.registration for i in instances if i.registration.bars)
-    bars = dict.fromkeys((r.name, bar) for r in barred for bar in _deciding(r))
+    bars = dict.fromkeys((r.name, bar) for r in barred for bar in _relevant_bars(r))
     found = []
     for service, bar in islice(bars, MAX_FINDINGS):
         is_seen = sees(bar.senior)
@@ -51,11 +58,11 @@ def barred_findings(
 def stand_in_findings(
     catalog: Catalog, name: str, sees: Callable[[str], bool]
 ) -> Iterator[Finding]:
-    """Yield the first few bars on the stand-ins of a service that is failed over."""
+    """Yield findings for names that a service's stand-ins are blocked from."""
     view = catalog.service(name)
     every = (one.registration for one in (view.every() if view else ()))
-    bars = (bar for r in every if r.bars and r.datacenter for bar in _deciding(r))
-    # An instance of Eureka is also barred from its own name in lower case.
+    bars = (bar for r in every if r.bars and r.datacenter for bar in _relevant_bars(r))
+    # A Eureka instance is also blocked from the lower-case form of its own name.
     for bar in islice({b.name.lower(): b for b in bars}.values(), MAX_FINDINGS):
         text = _meaning(bar, bar.senior if sees(bar.senior) else _UNNAMED)
         yield Finding(
@@ -65,8 +72,8 @@ def stand_in_findings(
         )
 
 
-def _deciding(registration: Registration) -> list[Bar]:
-    """A bar on a spelling makes the other bars of that name needless."""
+def _relevant_bars(registration: Registration) -> list[Bar]:
+    """Return the bars to report. A SPELLING bar hides other bars on that name."""
     bars = registration.bars
     spelled = {bar.name for bar in bars if bar.tag == SPELLING}
     return [bar for bar in bars if bar.tag == SPELLING or bar.name not in spelled]

@@ -1,7 +1,7 @@
-"""Requests that are harmless once, but show a wrong set-up when they recur.
+"""Counts requests that are harmless once, but show a misconfiguration if they recur.
 
-Each replica counts those that it answers. Clients may reach another replica each time,
-so the command line applies ``findings_about`` to the counts of all replicas.
+Each replica counts the requests that it handles. A client may reach a different replica
+each time, so the command line applies ``findings_about`` to the counts of all replicas.
 """
 
 from collections import Counter
@@ -18,21 +18,21 @@ from registry.wire.findings import Finding
 
 # A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED: Final = "not_offered"
-# The features that a client gets once it has rights for keys and the upgrade is final.
+# Features that need permissions for keys and a finalized upgrade.
 OF_KEYS = ("key-value store", "sessions", "transactions")
-# A machine has ended a living registration that another machine had made.
+# A machine has deregistered a live registration that another machine had made.
 ENDED_BY_OTHER: Final = "ended_by_other"
 # A read of keys with a token that this replica does not know, while keys exist.
 KEYS_UNKNOWN_TOKEN: Final = "keys_unknown_token"
 # A write of a key that was refused because no entry of the tokens file has `backup`.
 KEYS_NEED_BACKUP: Final = "keys_need_backup"
-# The finding about troubles whose subject is TOKEN.
+# Code of the finding that reports troubles with the subject TOKEN.
 TOKENS_LOST = "tokens_lost"
-# These are troubles of clients, and say nothing against the cluster.
+# These findings concern clients. They do not mean that the cluster is unhealthy.
 CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP, TOKENS_LOST)
-# A client knows another cluster: see `new_cluster`.
+# A client remembers a previous cluster: see `new_cluster`.
 CLUSTER_REPLACED: Final = "cluster_replaced"
-# The subjects of such a trouble.
+# The subjects of CLUSTER_REPLACED: what showed that the client knew another cluster.
 HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 TOKEN = "token"
@@ -46,7 +46,7 @@ FORGOTTEN_AFTER_S = {
     ENDED_BY_OTHER: 3_600.0,
     CLUSTER_REPLACED: 1_800.0,
 }
-# From this count on, requests are a trouble. A person may try the same twice.
+# A request is reported from this count on. A person may well try twice by hand.
 OFTEN = 3
 MAX_NAMED = 5
 
@@ -59,10 +59,11 @@ def trouble_of(
 
 
 class ClientTroubles:
-    """Counts the troubles at one replica. At the bound, it forgets the oldest."""
+    """Counts the troubles at one replica. When full, it drops the oldest."""
 
     def __init__(self) -> None:
-        # By code: each trouble with its count and its last time, the newest last.
+        # For each code, maps a trouble to its count and the time it was last seen. The
+        # newest trouble is last.
         self._seen: dict[str, BoundedMap[ClientTrouble, tuple[int, float]]] = {
             code: BoundedMap(KEPT) for code in FORGOTTEN_AFTER_S
         }
@@ -75,7 +76,7 @@ class ClientTroubles:
         seen.put(trouble, (count + 1 if is_recent else 1, now_s))
 
     def recent(self, now_s: float) -> list[ClientTrouble]:
-        """Return the troubles that are not forgotten yet, with their counts."""
+        """Return the troubles that have not expired yet, with their counts."""
         return [
             replace(trouble, count=count)
             for code, seen in self._seen.items()
@@ -85,7 +86,7 @@ class ClientTroubles:
 
 
 def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
-    """Yield what the troubles of one or more replicas show."""
+    """Yield the findings for the troubles of one or more replicas."""
     counts: dict[str, Counter[ClientTrouble]] = {
         code: Counter() for code in FORGOTTEN_AFTER_S
     }
@@ -124,7 +125,11 @@ def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 
 
 def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
-    """One wrong id or old watcher proves nothing, nor does a person's second try."""
+    """Yield findings if clients remember a previous cluster.
+
+    One wrong id or one old watcher proves nothing, and neither does a person's second
+    try.
+    """
     tokens = Counter({one: n for one, n in counts.items() if one.subject == TOKEN})
     if tokens.total() >= OFTEN:
         yield finding(
@@ -148,7 +153,11 @@ def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 
 
 def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
-    """An operator ends registrations, too, but each only once, and loses none."""
+    """Yield a finding if machines keep deregistering each other's services.
+
+    An operator is not reported: they remove each registration only once, and have none
+    of their own removed.
+    """
     both = {one.client for one in counts} & {one.owner for one in counts}
     found = [
         one

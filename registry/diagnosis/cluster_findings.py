@@ -22,8 +22,8 @@ def cluster_findings(
 ) -> Iterator[ClusterFinding]:
     """Find what is wrong with the members; the worst first.
 
-    ``degraded`` is about this replica. A read replica speaks for its feeder, and knows
-    nothing about the members without one.
+    ``degraded`` holds this replica's own problem codes. A read replica reports from its
+    feeder's point of view, and reports nothing if it has no feeder.
     """
     if view.is_reader:
         if not (view.feeder and view.caught_up):
@@ -33,10 +33,12 @@ def cluster_findings(
         m for m in view.members if not rules.is_heard(m.connected, _ms(m.contact_age_s))
     ]
     heard = [member for member in view.members if member not in lost]
-    # These members run, but refuse us. Advice for stopped replicas could lose writes.
+    # These members are running, but refuse us because their history differs. Following
+    # the advice for stopped replicas could lose writes here.
     apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
-    if rules.OTHER_HISTORY not in degraded:  # Otherwise that complaint says it all.
+    # Otherwise this replica's own complaint covers it.
+    if rules.OTHER_HISTORY not in degraded:
         for member in apart:
             text = f"{member.node_id} and {me} have acknowledged different"
             text = f"{text} writes. Disks were probably restored from old images"
@@ -53,7 +55,7 @@ def cluster_findings(
         if rules.LAGGING in said or (
             member.node_id == me and rules.LAGGING in degraded
         ):
-            continue  # Its complaint says it.
+            continue  # The member's own complaint covers it.
         if behind := rules.behind(member.node_id, view.lag_of(member)):
             yield from _about(member.node_id, behind)
     same_tokens = {m.node_id: vitals.same_tokens.get(m.node_id) for m in view.members}
@@ -76,7 +78,7 @@ def cluster_findings(
 def _without_leader(
     view: ClusterView, degraded: Collection[str], lost: list[MemberView]
 ) -> list[ClusterFinding]:
-    """Say why this replica hears no leader, or answers no reads."""
+    """Explain why this replica has no contact with a leader, or serves no reads."""
     me, total = view.node_id, len(view.voters)
     running = total - sum(member.votes for member in lost)
     if not view.recovered:

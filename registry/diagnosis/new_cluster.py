@@ -1,7 +1,7 @@
 """Evidence that a new, empty cluster has taken the place of another one.
 
 If all replicas lose their disks, they found a cluster that looks like a first
-installation. Only clients know better, by what they remember:
+installation. Only the state that clients remember can reveal the loss:
 
 - A watcher names another cluster, or an index that this one never had.
 - A heartbeat names an id that this cluster never had. That is evidence if the id is a
@@ -11,7 +11,7 @@ installation. Only clients know better, by what they remember:
   recovers by itself, so this counts at any age of the cluster, and after a restore.
 
 Eureka's renewals are no evidence: its clients may begin with one, and register after
-the 404. `client_troubles` keeps the evidence, and judges that of all replicas.
+the 404. `client_troubles` keeps the evidence, and evaluates it across all replicas.
 """
 
 import re
@@ -33,24 +33,24 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class NewCluster:
-    """Notes the clients that know another cluster."""
+    """Records the clients that remember a previous cluster."""
 
     def __init__(self, context: ReplicaContext, troubles: ClientTroubles) -> None:
         self._context = context
         self._troubles = troubles
 
     def note_watcher(self, client: str | None) -> None:
-        """A client wants to continue from a state that this cluster never had."""
+        """Record a client that resumes a watch from a state this cluster never had."""
         if is_new_cluster(self._context.view()):
             self._note(client, WATCHER)
 
     def note_heartbeat(self, client: str | None, unknown_id: str) -> None:
-        """A client's heartbeat, or its report of a check, was refused for its id."""
+        """Record a heartbeat or check result that was refused for an unknown id."""
         if is_new_cluster(self._context.view()) and self._is_evidence(unknown_id):
             self._note(client, HEARTBEAT, unknown_id)
 
     def note_token(self, client: str | None) -> None:
-        """A client was refused for the token of another cluster."""
+        """Record a client that was refused for a token from another cluster."""
         self._note(client, TOKEN)
 
     def _is_evidence(self, unknown_id: str) -> bool:

@@ -1,7 +1,8 @@
-"""What is wrong with the read replicas in an answer to `GET /cluster`.
+"""Finds problems of the read replicas in a response to `GET /cluster`.
 
-Replicas put these findings into that answer, and `registry doctor` collects them. They
-are all notes: a read replica has no vote and no data of its own, and may go any time.
+Replicas add these findings to that response, and `registry doctor` collects them. They
+are only notes: a read replica has no vote and no data of its own, and may be stopped at
+any time.
 """
 
 from collections.abc import Iterator
@@ -16,13 +17,13 @@ UNFED = "read_replica_unfed"
 BEHIND = "read_replica_behind"
 TOKENS = "read_replica_tokens"
 VERSION = "read_replica_version"
-# Stands for each finding that a member could have, too.
+# The single code for all problems that a member could have, too.
 PROBLEM = "read_replica_problem"
 CODES = (UNFED, BEHIND, TOKENS, VERSION, PROBLEM)
 
 
 def read_replica_findings(cluster: Cluster) -> Iterator[ClusterFinding]:
-    """Judge the read replicas. One that is silent has gone, which is no fault."""
+    """Yield the read replicas' problems. A silent one counts as removed, not faulty."""
     for one in cluster.read_replicas:
         is_own = one.node_id == cluster.node_id
         if is_own or rules.is_heard(one.connected, one.contact_age_ms):

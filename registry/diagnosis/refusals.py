@@ -1,7 +1,7 @@
 """The last requests that this replica refused, or did not understand in full.
 
-They answer "why won't it register?" and "why does it have no tags?". They are in no log
-of the cluster, so each replica keeps its own, and `registry why` asks all of them.
+They answer "why won't it register?" and "why does it have no tags?". They are not in
+the Raft log, so each replica keeps its own, and `registry why` asks all of them.
 Clients can write anything into these entries, so each field has a maximum length.
 """
 
@@ -47,9 +47,9 @@ class Refusal(Sent, frozen=True, gc=False, kw_only=True):
 
 
 class Warned(Sent, frozen=True, gc=False, kw_only=True):
-    """What was probably wrong with requests that were answered all the same.
+    """A probable mistake in a request that was accepted anyway.
 
-    The same client sends the same again and again, so this is kept once.
+    Clients repeat their requests, so each warning is kept only once.
     """
 
     text: str
@@ -62,7 +62,8 @@ class Refusals:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
         # The time when each warning was last seen; the newest is at the end.
         self._warned = BoundedMap[Warned, int](KEPT)
-        # By id: the index of a registration that lacks a check, and the reason.
+        # Maps a service id to the index at which it registered, and the reason why its
+        # check was ignored.
         self._ignored = BoundedMap[str, tuple[int, IgnoredCheck]](KEPT)
         self.troubles = ClientTroubles()
         self.tokens = TokenRefusals()
@@ -80,7 +81,7 @@ class Refusals:
         return last is not None and (last.peer, last.code) == (peer, code)
 
     def latest(self, subject: str = "", limit: int = KEPT) -> list[Refusal]:
-        """Return refusals, the newest first. ``subject``: a name, id or host."""
+        """Return refusals, newest first, optionally for one name, id or host."""
         host = canonical_host(subject)
         of_subject = (
             refusal
@@ -117,11 +118,11 @@ class Refusals:
         return list(islice(of_subject, limit))
 
     def note_ignored(self, check: IgnoredCheck, index: int) -> None:
-        """Keep why the registration that was made at ``index`` lacks a check."""
+        """Record why a check of the registration made at ``index`` was ignored."""
         self._ignored.put(check.service_id, (index, cut(check)))
 
     def ignored_checks(self, catalog: Catalog) -> list[IgnoredCheck]:
-        """Return those whose registrations have neither ended nor been replaced."""
+        """Return the ignored checks of registrations that are still current."""
         return [
             check
             for service_id, (index, check) in self._ignored.items()
@@ -131,7 +132,7 @@ class Refusals:
 
 
 def cut[E: msgspec.Struct, Entry: msgspec.Struct](entry: E) -> E:
-    """Cut all texts, and hide secrets: scripts send a token in the place of an id."""
+    """Truncate all texts and hide secrets: a script may send a token as an id."""
     texts = {
         field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]
         for field, value in msgspec.structs.asdict(entry).items()

@@ -1,8 +1,9 @@
 """Refusals of known tokens: those that were removed, or have expired.
 
-Their clients keep running on old lists, so nothing else shows the trouble until an
-instance moves. Each replica counts the refusals that it has sent, and the command line
-asks all replicas. Unknown tokens never get here, so strangers can push nothing out.
+Their clients keep running on cached instance lists, so nothing else shows the trouble
+until an instance moves. Each replica counts the refusals that it has sent, and the
+command line asks all replicas. Unknown tokens never get here, so an attacker cannot
+flood these tables.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,12 +20,12 @@ TOKEN_REFUSED = "token_refused"
 # Longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.
 RECENT_S = 150
 MAX_TOKENS = 500
-# For each token.
+# The most client addresses kept for each token.
 MAX_CLIENTS = 5
 MAX_HEARTBEATS = 10_000
 MAX_ID_CHARS = 512
 MAX_NAMED = 10
-# The parts of a path that say what a heartbeat renews, in any protocol.
+# The path parameters that identify what a heartbeat renews, across all protocols.
 _RENEWED = ("service_id", "instance_id", "check_id", "sync")
 _ENDED = {"removed": "was removed", "expired": "has expired"}
 
@@ -41,13 +42,13 @@ class FormerToken(NamedTuple):
 
 
 class TokenRefusals:
-    """The refusals at one replica. At its bound, each table forgets the oldest."""
+    """The token refusals at one replica. A full table drops its oldest entry."""
 
     def __init__(self) -> None:
         self.totals: dict[str, float] = dict.fromkeys(get_args(EndReason), 0)
-        # When each address last sent a token.
+        # For each token, when each client address last sent it.
         self._clients = BoundedMap[FormerToken, BoundedMap[str, float]](MAX_TOKENS)
-        # By the id that was sent: the token and wall time of the last refusal.
+        # Maps a heartbeat's id to the token and wall time of its last refusal.
         self._heartbeats = BoundedMap[str, tuple[FormerToken, int]](MAX_HEARTBEATS)
 
     def note(self, token: FormerToken, address: str, now_s: float) -> None:
@@ -60,13 +61,13 @@ class TokenRefusals:
     def note_heartbeat(
         self, token: FormerToken, path_parts: Mapping[str, str], at_ms: int
     ) -> None:
-        """Remember what a refused heartbeat would have renewed."""
+        """Record the ids that a refused heartbeat tried to renew."""
         for sent_id in filter(None, map(path_parts.get, _RENEWED)):
             key = sent_id.strip()[:MAX_ID_CHARS]
             self._heartbeats.put(key, (token, at_ms))
 
     def of_heartbeats(self, ids: Iterable[str], after_ms: int) -> FormerToken | None:
-        """Return the token of a heartbeat for one of these ids, if it came later."""
+        """Return the token of a heartbeat for these ids refused since ``after_ms``."""
         found = filter(None, (self._heartbeats.get(i[:MAX_ID_CHARS]) for i in ids))
         return next((token for token, at_ms in found if at_ms >= after_ms), None)
 
@@ -83,7 +84,7 @@ class TokenRefusals:
 
 
 def findings_about(answers: Iterable[RefusedTokens]) -> Iterator[Finding]:
-    """Yield one finding for the answers of all replicas, if any has a refusal."""
+    """Merge the responses of all replicas into one finding, if any has a refusal."""
     clients: dict[FormerToken, set[str]] = {}
     is_hidden = False
     for answer in answers:

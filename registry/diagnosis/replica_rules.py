@@ -21,19 +21,19 @@ LAGGING = "lagging"
 HEARD_WITHIN_MS = 5_000
 BEHIND_ENTRIES = 1_000
 MIB = 1024 * 1024
-# Below 64 MiB a replica takes no writes.
+# Warn early: below 64 MiB, a replica refuses writes.
 DISK_NEARLY_FULL_BYTES = 256 * MIB
-# Below 100 a replica takes no writes.
+# Warn early: below 100 free inodes, a replica refuses writes.
 INODES_NEARLY_USED = 1_000
-# Elections wait for 300 ms; etcd warns from 10 ms on.
+# For comparison: the election timeout is 300 ms, and etcd warns above 10 ms.
 SLOW_SYNC_MS = 100.0
-# A complaint is left out if the replica also reports one of these, which say more.
-SAID_BY = {
+# A complaint is omitted if the replica also reports one of these more specific codes.
+SUPERSEDED_BY = {
     "disk_low": frozenset(
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
     ),
     LAGGING: frozenset({"disk_full", "disk_hangs", "disk_read_only", "no_descriptors"}),
-    # The advice for unshipped logs is to log in, which could lock the account.
+    # The advice for logs_not_shipped is to try a login, which could lock the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }
 # Complaints that say why a replica has not caught up.
@@ -43,7 +43,7 @@ NO_LEADER = finding("no_leader", "there is no leader now, so writes wait")
 
 
 def is_heard(connected: bool, contact_age_ms: float | None) -> bool:
-    """True if a member sends messages. A process that hangs stays connected."""
+    """True if a member has sent a message recently. A hung process stays connected."""
     return connected and (contact_age_ms or 0) < HEARD_WITHIN_MS
 
 
@@ -52,7 +52,9 @@ def complaints(
 ) -> Iterator[Finding]:
     """Explain the codes that a replica reports, the most important first."""
     for code, text in COMPLAINTS.items():
-        if code in degraded and SAID_BY.get(code, frozenset()).isdisjoint(degraded):
+        if code in degraded and SUPERSEDED_BY.get(code, frozenset()).isdisjoint(
+            degraded
+        ):
             because = f" ({reasons[code]})" if reasons.get(code) else ""
             yield finding(code, f"{node_id}: {text}{because}")
 
@@ -60,7 +62,7 @@ def complaints(
 def scarce_room(
     node_id: str, degraded: Collection[str], free_bytes: int | None, inodes: int | None
 ) -> Iterator[Finding]:
-    """Warn of a disk that is nearly full, unless the replica complains already."""
+    """Warn of a nearly full disk, unless the replica already reports it."""
     is_low = free_bytes is not None and free_bytes < DISK_NEARLY_FULL_BYTES
     if free_bytes is not None and is_low and "disk_low" not in degraded:
         text = f"{node_id}: the disk is nearly full, {free_bytes // MIB} MiB left"
@@ -78,7 +80,10 @@ def slow_disk(node_id: str, sync_p99_ms: float | None) -> Iterator[Finding]:
 
 
 def other_tokens(node_id: str, peers: Mapping[str, bool | None]) -> Iterator[Finding]:
-    """``peers`` says whether each has the same tokens as this replica."""
+    """Yield a finding if the replicas' tokens differ.
+
+    ``peers`` says whether each peer has the same tokens as this replica.
+    """
     if others := sorted(peer for peer, is_same in peers.items() if is_same is False):
         alike = sorted({node_id, *filter(peers.get, peers)})
         few, many = sorted((alike, others), key=lambda ids: (len(ids), ids))

@@ -1,4 +1,4 @@
-"""Finds instances whose checks another service may answer, after they have died."""
+"""Finds instances that may be dead while another service answers their checks."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -8,15 +8,15 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import host_port
 from registry.wire.explanations import ReusedAddress
 
-# So many shared addresses are examined, and so many instances at each.
+# The most shared addresses to examine, and the most instances at each address.
 MAX_ADDRESSES, MAX_AT_EACH = 1_000, 8
 
 
 def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
-    """Yield the listed, probed instances at whose address another service came later.
+    """Yield listed, probed instances whose address another service registered later.
 
-    With exclusive addresses, they have stayed because the later service's token could
-    not show that they are of another pod.
+    With exclusive addresses, such an instance remains only if the later service's token
+    could not prove that the instance belongs to another pod.
     """
     addresses = catalog.instances.addresses
     for host, port in islice(addresses.shared, MAX_ADDRESSES):
@@ -32,7 +32,7 @@ def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
 
 def _may_be_dead(older: Instance, newer: Instance) -> bool:
     old, new = older.registration, newer.registration
-    # A sync removes its own copies. Beside an exclusive registration, an instance has
-    # proved its life by coming back.
+    # Skip cases that are handled elsewhere. A sync removes its own copies. An instance
+    # next to an exclusive registration must have registered again, so it is alive.
     is_judged = old.copy is not None or new.exclusive or (old.pod and new.pod)
     return older.status is Status.HEALTHY and old.is_probed and not is_judged

@@ -1,4 +1,4 @@
-"""What `GET /cluster` shows and judges beside the view of the cluster."""
+"""The facts about a replica that `GET /cluster` needs besides the cluster view."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -8,27 +8,28 @@ from registry.wire.cluster import CpuLimit, PartlyReachable
 
 @dataclass(frozen=True, slots=True)
 class Vitals:
-    """What a replica knows of itself and its machine."""
+    """A replica's facts about itself and its machine."""
 
     version: str
     # The newest schema of commands that the replica knows.
     schema: int
     # Whether other machines may register services without a token or certificate.
     is_open: bool
-    # Its wall clock.
+    # The replica's wall-clock time.
     at_ms: int
     # Free space on the disk of the log; None before the first measurement.
     disk_free_bytes: int | None
-    # The 99th percentile of the log's syncs in the last minutes; None without syncs.
+    # The p99 of the Raft log's fsyncs in the last minutes, or None if there were none.
     sync_p99_s: float | None
-    # Files that can still be made there; None also if there is no limit.
+    # Free inodes on that disk; None if not measured yet, or if there is no limit.
     disk_free_inodes: int | None = None
-    # The first few such instances. Only the leader knows them.
+    # The first few instances that only some replicas can reach. Only the leader has
+    # this list.
     partly_reachable: tuple[PartlyReachable, ...] = ()
-    # What other replicas can authenticate themselves by: ``certificate``, ``key``, both
-    # or, on loopback, nothing.
+    # How other replicas can authenticate: ``certificate``, ``key``, or both. On
+    # loopback it may be empty.
     raft_security: tuple[str, ...] = ()
-    # The same for the connection from here to each member that is connected, by id.
+    # How the connection to each connected member is authenticated, by member id.
     secured_by: Mapping[str, str] = field(default_factory=dict)
     # The IP address of each member that is connected, by id.
     ip_addresses: Mapping[str, str] = field(default_factory=dict)
@@ -38,6 +39,7 @@ class Vitals:
     consul_agent_per_machine: bool = False
     has_tokens: bool = False
     cpu_limit: CpuLimit | None = None
-    # Whether each peer and read replica has our tokens, by id; on a read replica, those
-    # of its feeder. Silent and older ones are missing.
+    # Whether each peer and read replica has the same tokens as we do, by id. A read
+    # replica compares with its feeder's tokens. Replicas that are silent or run an
+    # older release are left out.
     same_tokens: Mapping[str, bool] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What one client may know of the states of services."""
+"""Builds the responses about service states, limited to what the client may see."""
 
 import re
 from typing import Literal
@@ -39,7 +39,7 @@ _LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
 
 
 class States:
-    """Answers one request."""
+    """Builds the response to one request."""
 
     def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context
@@ -50,7 +50,7 @@ class States:
         self._causes = LikelyCauses(context.catalog, versions, context.clock.wall_ms())
 
     async def unwell(self, limit: int) -> HealthList:
-        """Return the first services that are not healthy, and count all."""
+        """Return up to ``limit`` services that are not healthy, and the totals."""
         found = await survey_of(self._context, self._versions, self._sees)
         paced = self._context.pacer.lane("states").paced
         services = [self._described(one) async for one in paced(found.unwell[:limit])]
@@ -117,8 +117,8 @@ class States:
 
     def _last_change(self, verdict: ServiceVerdict) -> LastChange | None:
         outage = verdict.outage
-        is_told = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
-        if outage is None or not outage.cause or is_told:
+        is_reported = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
+        if outage is None or not outage.cause or is_reported:
             return None
         at = time_of(outage.since_ms)
         cause = cause_for(outage.cause, self._sees)
@@ -144,10 +144,11 @@ def can_dismiss(verdict: ServiceVerdict) -> bool:
 
 
 def ends_elections(verdict: ServiceVerdict) -> bool:
-    """True if a missing leader is all that a dismissal could end.
+    """True if a missing leader is the only problem that a dismissal could end.
 
-    A lost leader is both a loss and a missing leader. An operator who accepts the loss
-    must still be paged if no other instance takes the lead.
+    Losing the leader causes two problems: a lost instance and a missing leader. An
+    operator who dismisses the loss must still be paged if no other instance becomes the
+    leader.
     """
     is_listed = bool(verdict.tally.listed or verdict.tally.cut_off)
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)

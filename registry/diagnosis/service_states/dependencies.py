@@ -1,4 +1,4 @@
-"""What one client may know of outages and callers.
+"""Builds the responses about outages and callers, limited to what the client may see.
 
 The name of a caller counts as the name of a service: a client that may not discover it
 learns only that there is such a caller.
@@ -65,15 +65,15 @@ from registry.wire.traffic import CallerWithoutPolicies, Protocol
 
 MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
-# An unknown name is shown for this time after its last look-up.
+# An unknown name is shown for this long after its last lookup.
 UNKNOWN_FOR_MS = 3_600_000
-# A caller has stopped asking if it has been silent for this time. The stored time of a
-# caller that asks all the time can be 23 s old.
+# A caller that is silent for this long counts as stopped. Even for a busy caller, the
+# stored time of its last lookup can be 23 s old.
 STOPPED_AFTER_MS = 60_000
-# A replica notes a look-up up to this much later than it came.
+# A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-# No instance is the cause of these outages, so their own text stands for it.
+# No instance causes these outages, so the problem's text is shown as the cause.
 _KINDS = {
     ProblemCode.UNROUTED: CauseKind.POLICY,
     ProblemCode.CALLS_FAIL: CauseKind.CALLS,
@@ -81,7 +81,7 @@ _KINDS = {
 
 
 class Dependencies:
-    """Answers one request. It leaves the fields ``nearest`` to ``Suggestions``."""
+    """Builds the response to one request. ``Suggestions`` fills in ``nearest``."""
 
     def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context
@@ -133,12 +133,12 @@ class Dependencies:
         )
 
     def policy_failover(self, name: str) -> str:
-        """Return the other service that gets a name's ordinary calls; empty: none."""
+        """Return the service to which the policy fails over ordinary calls, or ''."""
         other = reach_of(self._catalog, name).taken_by
         return other if other != name and self._sees(other) else ""
 
     async def edges(self, limit: int) -> Edges:
-        """Return who calls whom, without the clients that fetch everything."""
+        """Return the call graph, without the clients that fetch the whole catalog."""
         found: list[Dependency] = []
         stored = list(self._catalog.callers.entries.values())
         async for part in self._lane.slices(stored):
@@ -157,7 +157,7 @@ class Dependencies:
     async def without_policies(
         self, name: str
     ) -> tuple[list[CallerWithoutPolicies], int]:
-        """Return the first present callers that ignore policies, and count all."""
+        """Return the first few active callers that ignore policies, and their total."""
         now_ms, callers = self._now_ms, self._catalog.callers
         found: set[tuple[Protocol, str]] = set()
         named = []
@@ -199,9 +199,9 @@ class Dependencies:
         return None
 
     def affected(self, verdict: ServiceVerdict) -> tuple[list[Caller], int]:
-        """Return the first callers of a service with problems, and the number of all.
+        """Return the first few callers of a service with problems, and their total.
 
-        If its calls fail, those with the most errors come first.
+        If its calls fail, the callers with the most errors come first.
         """
         name = verdict.name
         if not verdict.problems:
@@ -230,9 +230,9 @@ class Dependencies:
             return 0
         failovers = self._catalog.failovers
         if (there := datacenter_of(name)) and there in failovers.datacenters():
-            return 0  # Only that datacenter knows whether it has had such a service.
+            return 0  # Only that datacenter knows whether the service exists.
         callers = self._of(name)
-        if self.policy_failover(name):  # Only callers that ignore policies miss it.
+        if self.policy_failover(name):  # Only callers that ignore policies get nothing.
             callers = [
                 c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
             ]
@@ -241,11 +241,11 @@ class Dependencies:
         return at_ms if is_shown else 0
 
     def _seen_ms(self, one: Dependency) -> int:
-        """A clock that was ahead may have stored a time in the future."""
+        """Return the last lookup's time, capped at now: a clock may have been ahead."""
         return min(self._now_ms, self._catalog.callers.seen_ms(one))
 
     def _down(self, verdict: ServiceVerdict) -> DownService | None:
-        """Describe an outage, also one that is dismissed."""
+        """Describe a service's outage, even a dismissed one, or return None."""
         name, outage = verdict.name, verdict.outage
         if verdict.health is HealthState.DOWN:
             problem = verdict.problems[0]
@@ -271,7 +271,7 @@ class Dependencies:
         )
 
     def _of(self, name: str) -> list[Dependency]:
-        """Return the callers of a service by name, and addresses last."""
+        """Return the callers of a service, sorted by name, with bare addresses last."""
         callers = self._catalog.callers
         keys = (key for key in callers.of_service.get(name, ()) if key[1] != OTHERS)
         in_order = sorted(keys, key=lambda key: (key[1] == ADDRESS, key[2], key[1]))
@@ -280,7 +280,10 @@ class Dependencies:
     def _first(
         self, name: str, rank: Callable[[Dependency], int] = lambda _: 0
     ) -> tuple[list[Caller], int]:
-        """Name a caller once, even if it has not always said its name itself."""
+        """Return the first few callers of a service, and their total.
+
+        A caller appears once, even if only some of its requests stated its name.
+        """
         stored = sorted(self._of(name), key=rank)
         said = {one.key[2] for one in stored if one.key[1] == ITSELF}
         stored = [d for d in stored if d.key[1] != SERVICE or d.key[2] not in said]
@@ -310,16 +313,17 @@ class Dependencies:
         )
 
     def _is_dismissed(self, one: Dependency) -> bool:
-        """True if look-ups by or of a dismissed service have stopped.
+        """True if the caller or the called service is dismissed, and lookups stopped.
 
         The catalog keeps the callers of a dismissed service, as it may come back, and
-        does not store the time of a dismissal. So only silence shows that they stopped.
+        does not store the time of a dismissal. So only the lack of recent lookups shows
+        that they have stopped.
         """
         (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)
         is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS
         own = None if named_by == ADDRESS else self._dismissed_outage(caller)
         if own is not None and seen_ms <= own.since_ms + NOTED_WITHIN_MS:
-            return True  # Its look-ups stopped when it went down.
+            return True  # The caller's lookups stopped when it went down.
         return is_silent and (own or self._dismissed_outage(service)) is not None
 
     def _dismissed_outage(self, name: str) -> Outage | None:

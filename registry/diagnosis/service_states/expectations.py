@@ -1,4 +1,4 @@
-"""The answers about what operators have declared."""
+"""Lists the instance counts that operators have declared for services."""
 
 from registry.discovery.hidden_names import Sees
 from registry.replication.context import ReplicaContext

@@ -1,23 +1,23 @@
 """Follows a service's failing calls down the chain, to the service that causes them.
 
-A *symptom* is the bad calls that a service gets, as far as they began together. The bad
-calls that it makes to other services *explain* them if all of this holds:
+A *symptom* is a group of bad (failed or slow) calls to a service that began together.
+The bad calls that it makes to other services *explain* them if all of this holds:
 
 1. Both began at about the same time. That leaves out an optional dependency that has
    failed for days.
-2. They are enough, as each request that fails by a dependency has made a bad call. So
-   the origin stands out even in a cycle. Behind a cache, a few calls can fail many
-   requests; they count if most of them fail, and the chain ends there.
+2. There are enough of them, as each request that a dependency fails has made a bad
+   call. So the origin stands out even in a cycle. Behind a cache, a few calls can fail
+   many requests; they count if most of them fail, and the chain ends there.
 3. Slow calls explain only a symptom whose callers wait, too.
 4. Nothing suggests that the caller itself is at fault, as when the other service works
    for its other callers, and this caller reaches no service at all.
 
-The cause is the first service on the way whose symptom is not explained. But if
-that service works for other callers, and one version of the last caller has nearly
-all of that caller's errors, the cause is that version.
+The cause is the first service in the chain whose symptom is not explained. But if that
+service works for other callers, and one version of the last caller has nearly all of
+that caller's errors, the cause is that version.
 
 A slow service is explained by the dependency that has become slow, too, and for which
-it waits most of the time. The cause is the last such link.
+it waits most of the time. The cause is the last service in that chain.
 """
 
 from collections.abc import Iterable, Iterator
@@ -44,23 +44,26 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, LikelyCause, ProblemCode
 from registry.wire.times import time_of
 
-# An explanation may begin so much earlier than its symptom, as pools and caches delay
-# the effect, or so much later, as a longer timeout delays its report.
+# For rule 1: how much earlier or later than its symptom an explanation may begin. Pools
+# and caches delay the symptom, and a longer timeout delays the explanation's report.
 EARLIER_MS, LATER_MS = 120_000, 75_000
-# For rule 2: the least shares of a symptom that all explanations, and each, must have.
+# For rule 2: the minimum share of a symptom's bad calls that all explanations together
+# must cover, and that each one must cover.
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
-# Without onsets, an explanation may have at most this many times a symptom's calls.
+# If start times are unknown, an explanation may have at most this many times as many
+# bad calls as the symptom.
 MAX_TRIES = 4
-# A symptom has so many bad calls. Fewer count only if they are most of the calls.
+# A symptom needs MIN_BAD bad calls. Fewer count only if they are MOST_SHARE of all.
 MIN_BAD, MOST_SHARE = 10, 0.5
-# A service whose callers report nothing has no symptom. Its own calls then count for so
-# long after they began to fail.
+# A service whose callers send no reports has no symptom. Its own failing calls serve as
+# one for this long after they began.
 UNREPORTED_MS = 1_800_000
-# A version is the cause only with this share of its service's errors.
+# A version is blamed only if it has at least this share of its service's errors.
 VERSION_SHARE = 0.9
-# A search looks at so many symptoms, services, and dependencies of each service.
+# Limits of one search: symptoms tried, services visited, dependencies per service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
-# The dependencies that rule 4 compares, and the services in between that a text names.
+# The most dependencies that rule 4 compares, and the most intermediate services that a
+# message names.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
@@ -68,32 +71,32 @@ SLOW = "is probably slow"
 
 
 class _Step(NamedTuple):
-    """The bad calls to a service, and the step before them on the way from a victim."""
+    """One link in a chain from the affected service: the bad calls to ``service``."""
 
     service: str
     calls: BadCalls
     before: _Step | None = None
 
     def way(self) -> list[_Step]:
-        """Return the steps after the victim, up to this one."""
+        """Return the chain up to this step, without the affected service."""
         return [*self.before.way(), self] if self.before else []
 
 
 class LikelyCauses:
-    """Answers one request. Its victims share what it has looked up."""
+    """Finds the causes for one request, and caches lookups across its services."""
 
     def __init__(self, catalog: Catalog, versions: Versions, now_ms: int) -> None:
         self._catalog, self._now_ms = catalog, now_ms
         self._versions, self._traffic = versions, versions.traffic
         self._verdict = cache(partial(verdict_of, catalog, versions, now_ms=now_ms))
         self._changes = cache(partial(changes_before, catalog))
-        self._got_by = cache(self._bad_calls_to)
-        self._made_by = cache(self._bad_calls_by)
+        self._incoming = cache(self._bad_calls_to)
+        self._outgoing = cache(self._bad_calls_by)
         self._explanations = cache(self._credible)
         self._waited_for = cache(self._slowest_dependency)
 
     def of(self, verdict: ServiceVerdict, sees: Sees) -> LikelyCause | None:
-        """Return why a service fails or is slow; None without evidence."""
+        """Return why a service fails or is slow, or None if there is no evidence."""
         for symptom in self._symptoms(verdict):
             found = self._search(_Step(verdict.name, symptom))
             if found and found.before and self._is_settled(found):
@@ -123,19 +126,19 @@ class LikelyCauses:
         return step if is_most else None
 
     def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
-        """One caller may have been broken long before the others, so try several."""
+        """Yield a few symptoms: one caller may have failed long before the others."""
         onsets: list[BadCalls] = []
-        for one in self._got_by(verdict.name):
+        for one in self._incoming(verdict.name):
             if len(onsets) < MAX_SYMPTOMS and not _pooled(onsets, one).bad:
                 onsets.append(one)
-                symptom = _pooled(self._got_by(verdict.name), one)
+                symptom = _pooled(self._incoming(verdict.name), one)
                 is_many = symptom.bad >= MIN_BAD and symptom.share >= FAILING_SHARE
                 if not one.are_slow and (is_many or _are_most(symptom)):
                     yield symptom
         if _is_down_by_checks(verdict):
             yield BadCalls(verdict.problems[0].since_ms, 0, MIN_ERRORS)
         elif verdict.tally.listed and not self._traffic.callers_of(verdict.name):
-            for _, calls, _ in self._made_by(verdict.name)[:MAX_SYMPTOMS]:
+            for _, calls, _ in self._outgoing(verdict.name)[:MAX_SYMPTOMS]:
                 is_new = calls.since_ms > self._now_ms - UNREPORTED_MS
                 if is_new and not calls.are_slow and _are_most(calls):
                     yield calls._replace(total=0)
@@ -150,13 +153,13 @@ class LikelyCauses:
         return filter(None, both)
 
     def _bad_calls_to(self, service: str) -> list[BadCalls]:
-        """Return the bad calls of each caller: failed ones first, then the most."""
+        """Return each caller's bad calls: failed before slow, then largest first."""
         keys = self._traffic.callers_of(service)[:MAX_DEPENDENCIES]
         found = chain(*map(self._bad_calls, keys))
         return sorted(found, key=lambda one: (one.are_slow, -one.bad))
 
     def _bad_calls_by(self, caller: str) -> list[_Step]:
-        """Return a service's bad calls to others, the newest onset first."""
+        """Return a service's bad calls to other services, most recently begun first."""
         found = [
             _Step(key[0], calls)
             for key in self._keys_of(caller)
@@ -165,13 +168,14 @@ class LikelyCauses:
         return sorted(found, key=lambda one: -one.calls.since_ms)
 
     def _matching(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Apply the rules 1 to 3."""
+        """Return the service's bad calls that explain a symptom by rules 1 to 3."""
         found: dict[str, _Step] = {}
-        for one in sorted(self._made_by(service), key=lambda one: -one.calls.bad):
+        for one in sorted(self._outgoing(service), key=lambda one: -one.calls.bad):
             if _fits(one.calls, symptom):
                 found.setdefault(one.service, one)
         if not symptom.since_ms and len(found) > 1:
-            return []  # Without onsets, an optional dependency looks like any other.
+            # Without start times, an optional dependency cannot be ruled out.
+            return []
         steps = list(found.values())
         if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
             return [one for one in steps if one.calls.bad >= PART_SHARE * symptom.bad]
@@ -179,11 +183,14 @@ class LikelyCauses:
         return [one for one in few if self._ends_chain(one)]
 
     def _ends_chain(self, step: _Step) -> bool:
-        made = self._made_by(step.service)
+        made = self._outgoing(step.service)
         return not any(_fits(one.calls, step.calls) for one in made)
 
     def _credible(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Apply all rules. The last calls of a service that is gone explain nothing."""
+        """Return the explanations that pass all four rules.
+
+        The last calls of a service that is gone explain nothing.
+        """
         verdict = self._verdict(service)
         if not verdict.tally.listed and not _is_down_by_checks(verdict):
             return []
@@ -213,7 +220,7 @@ class LikelyCauses:
             seen.add(step.service)
             symptom = step.calls
             if step.before:
-                pooled = _pooled(self._got_by(step.service), symptom)
+                pooled = _pooled(self._incoming(step.service), symptom)
                 symptom = pooled if pooled.bad > symptom.bad else symptom
             if not (further := self._explanations(step.service, symptom)):
                 return step
@@ -223,12 +230,12 @@ class LikelyCauses:
         return None
 
     def _is_settled(self, cause: _Step) -> bool:
-        """False while the reports of the cause's own calls may be on their way."""
+        """False while reports of the cause's own calls may still arrive."""
         is_empty = not self._verdict(cause.service).tally.listed
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
     def _serves_others(self, step: _Step, caller: str) -> bool:
-        """True if at least half of a service's other callers clearly lack errors."""
+        """True if at least half of a service's other callers clearly succeed."""
         (service, calls, _), traffic = step, self._traffic
         keys = [k for k in traffic.callers_of(service)[:MAX_COMPARED] if k[2] != caller]
         working = [key for key in keys if traffic.works(key, calls.since_ms)]
@@ -239,7 +246,10 @@ class LikelyCauses:
         return is_clear and len(working) >= len(failing)
 
     def _bad_version(self, service: str, onset_ms: int) -> str:
-        """Return a worse, new or minor version with nearly all errors, if any."""
+        """Return the version that has nearly all of a service's errors, or ''.
+
+        It must compare worse than the others, be new, or get at most half of the calls.
+        """
         suspects = [version for version, _ in self._versions.comparisons.worse(service)]
         suspects.append(new_version(self._catalog, service, onset_ms))
         every = self._versions.last_minute.of_versions(service).items()
@@ -290,7 +300,7 @@ class LikelyCauses:
 
 
 def _is_down_by_checks(verdict: ServiceVerdict) -> bool:
-    """True if it is down in a way that a failing dependency can cause."""
+    """True if a service is unhealthy or crashing, as a bad dependency can cause."""
     codes = ProblemCode.UNHEALTHY, ProblemCode.CRASHING
     return verdict.health is HealthState.DOWN and verdict.problems[0].code in codes
 
@@ -317,9 +327,9 @@ def _are_most(calls: BadCalls) -> bool:
 
 
 def _fits(calls: BadCalls, symptom: BadCalls) -> bool:
-    """Apply the rules 1 and 3."""
+    """True if these bad calls could explain the symptom by rules 1 and 3."""
     if calls.are_slow and not symptom.wait:
         return False
-    if not symptom.since_ms:  # Both must be older than this replica's memory.
+    if not symptom.since_ms:  # Both must have begun before this replica's records.
         return not calls.since_ms and calls.bad <= MAX_TRIES * symptom.bad
     return -EARLIER_MS <= calls.since_ms - symptom.since_ms <= LATER_MS

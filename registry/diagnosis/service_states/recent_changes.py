@@ -10,12 +10,13 @@ from registry.state.catalog.views import Catalog
 from registry.support.wording.enumerations import listed
 from registry.wire.times import time_of
 
-# A change counts from so long before the onset. A loss is noticed only when its lease
-# ends, so it may have a later time.
+# A change counts if it is at most BEFORE_MS before, or AFTER_MS after, the first
+# failures. A lost instance is noticed only when its lease expires, so a loss may be up
+# to NOTICED_MS later.
 BEFORE_MS, AFTER_MS, NOTICED_MS = 600_000, 15_000, 120_000
-# A policy that is set so soon after the first instance is part of the service's set-up.
+# A policy set within this time after the first instance is initial setup, not a change.
 SET_UP_MS = 30_000
-# The instances whose versions are compared, and the hosts that a text names.
+# The most instances whose versions are compared, and the most hosts in a message.
 MAX_COMPARED, MAX_NAMED = 1_000, 3
 
 
@@ -36,13 +37,14 @@ def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
     lost = [one for one in lines if one.at_ms in late and _is_loss(one)]
     left = [one for one in lines if one.at_ms in times and _is_orderly_end(one)]
     found += _of_instances(lost, f"{name} lost")
-    if not catalog.counts(name)[1]:  # Otherwise it was a usual deployment.
+    # If instances remain, this was an ordinary deployment.
+    if not catalog.counts(name)[1]:
         found += _of_instances(left, f"{name} stopped or drained")
     return "; ".join(found)
 
 
 def new_version(catalog: Catalog, name: str, onset_ms: int) -> str:
-    """Return the version that was added just before an onset; empty if none was."""
+    """Return the version that was added just before ``onset_ms``, or ''."""
     first_ms = _first_registrations(catalog, name, list(catalog.history.of(name)))
     newest = max(first_ms, key=first_ms.__getitem__, default="")
     times = range(onset_ms - BEFORE_MS, onset_ms + AFTER_MS)
@@ -52,7 +54,7 @@ def new_version(catalog: Catalog, name: str, onset_ms: int) -> str:
 def _first_registrations(
     catalog: Catalog, name: str, lines: list[Transition]
 ) -> dict[str, int]:
-    """Return when each version began. The history knows the instances that are gone."""
+    """Return when each version first registered, including instances now gone."""
     first_ms: dict[str, int] = {}
     service = catalog.instances.service(name)
     present = islice(service.shown.values() if service else (), MAX_COMPARED)

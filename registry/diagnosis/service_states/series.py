@@ -1,8 +1,9 @@
-"""The metrics of each service, and which services get them.
+"""Computes the per-service metrics, and chooses which services get them.
 
-Alerts end when their series do. So a service in trouble keeps its series against newer
-ones of the same rank, and outages have places of their own. All numbers are those of
-the whole cluster: every replica shows the same, and rules must not add them up.
+An alert resolves when its series disappears. So a service in trouble keeps its series
+even if newer services of the same rank compete for it, and services that are down have
+a separate limit. All values describe the whole cluster: every replica exports the same,
+and Prometheus rules must not sum them.
 """
 
 from collections import Counter
@@ -34,14 +35,15 @@ from registry.support.names.remote_names import is_remote, link_name, plain_name
 from registry.wire.states import HealthState, ProblemCode
 from registry.wire.traffic import Traffic, VersionTraffic
 
-# So many services that are down have series, and so many that have just come back.
+# The most down services that get series. The same limit applies to services that have
+# just recovered.
 MAX_DOWN = 200
-# The versions of one service that have series.
+# The most versions of one service that get series.
 MAX_VERSIONS = 5
 
-# By metric, and by the values of its labels.
+# Maps a metric's name, then its label values, to the sample.
 Samples = dict[str, dict[tuple[str, ...], float]]
-# A metric, its labels after the name of the service, and the value.
+# A metric's name, its label values except the service name, and the sample.
 _Sample = tuple[str, tuple[str, ...], float]
 
 _OF_SERVICE = (
@@ -62,8 +64,8 @@ _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOW
 class ServiceSeries:
     """Chooses the services that get series, and computes their samples.
 
-    ``max_others`` bounds the services that are not down. Twice as many versions have
-    series.
+    At most ``max_others`` services that are not down get series, and at most twice as
+    many versions.
     """
 
     def __init__(
@@ -78,18 +80,19 @@ class ServiceSeries:
         self._shown: dict[HealthState, set[str]] = {}
 
     async def samples(self, *, with_details: bool) -> Samples:
-        """Judge all services, with pauses.
+        """Evaluate all services, yielding to the event loop in between.
 
-        Without details there is only what alerts need: no service without a problem,
-        unless it is slow or has just come back, and no owner, runbook or version.
+        Without details, return only what alerts need. That omits owners, runbooks,
+        versions, and services without a problem, unless they are slow or have just
+        recovered.
         """
-        # A replica that replays its log shows outages that are long over (I10).
+        # While a replica replays its log, it would show long-past outages (I10).
         if not self._context.view().caught_up:
             return {}
         survey = await survey_of(self._context, self._versions, lambda _: True)
         down = await self._first(survey, HealthState.DOWN, MAX_DOWN)
         degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
-        back = await self._back(survey)
+        back = await self._recovered(survey)
         shown: dict[str, ServiceVerdict] = {one.name: one for one in (*down, *degraded)}
         room = self._max_others - len(degraded)
         slow = [one for one in survey.slow if not one.problems][:room]
@@ -102,7 +105,7 @@ class ServiceSeries:
             "registry_service_down_together": _together(survey, down),
             "registry_service_was_down": {(name,): 1 for name in back},
             **await self._totals(survey, verdicts),
-            **await self._harm(survey),
+            **await self._failure_totals(survey),
             **await self._needed_links(),
             **await self._causes(shown, with_details=with_details),
         }
@@ -117,7 +120,7 @@ class ServiceSeries:
     async def _causes(
         self, shown: dict[str, ServiceVerdict], *, with_details: bool
     ) -> Samples:
-        """Without details, a cause is named only if it has series of its own."""
+        """Sample likely causes. Without details, name only causes that have series."""
         now_ms = self._context.clock.wall_ms()
         causes = LikelyCauses(self._catalog, self._versions, now_ms)
         found: dict[tuple[str, ...], float] = {}
@@ -129,7 +132,7 @@ class ServiceSeries:
         return {"registry_service_likely_cause": found}
 
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
-        """Sample the versions of called services; services with several go first."""
+        """Sample the versions of called services, multi-version services first."""
         several, single, count = [], [], 0
         called = filter(
             self._versions.last_minute.has_calls, [v.name for v in verdicts]
@@ -157,10 +160,12 @@ class ServiceSeries:
     async def _first(
         self, survey: Survey, health: HealthState, limit: int
     ) -> list[ServiceVerdict]:
-        """Choose those with callers, then those that had series, then the oldest.
+        """Choose up to ``limit`` services in this state to get series.
 
-        Of the degraded ones, those without a leader go first, as only they page. Those
-        that are failed over go last, as many of them share one ticket.
+        Prefer services with callers, then services that had series at the last scrape,
+        then the oldest problems. Two rules come before those. Degraded services without
+        a leader go first, as they are the only degraded ones that page. Failed-over
+        services go last, as many of them share one ticket.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
         ranked: list[tuple[bool, bool, bool, bool, int, str, ServiceVerdict]] = []
@@ -174,14 +179,15 @@ class ServiceSeries:
                 for v in part
                 if v.health is health
             ]  # fmt: skip
-            if len(ranked) > 2 * limit:  # So that no sort is long.
+            # Trim as we go, so that no single sort takes long.
+            if len(ranked) > 2 * limit:
                 ranked = sorted(ranked)[:limit]
         first = [each[-1] for each in sorted(ranked)[:limit]]
         self._shown[health] = {one.name for one in first}
         return first
 
-    async def _back(self, survey: Survey) -> list[str]:
-        """Return the services whose next outage would count as a relapse."""
+    async def _recovered(self, survey: Survey) -> list[str]:
+        """Return the just recovered services, whose next outage is a relapse."""
         called, down = self._catalog.callers.of_service, {v.name for v in survey.down}
         relapses = dict(self._catalog.setbacks.relapses.entries)
         ranked: list[tuple[bool, int, str]] = []
@@ -196,7 +202,11 @@ class ServiceSeries:
     async def _rest(
         self, back: list[str], shown: dict[str, ServiceVerdict], limit: int
     ) -> list[ServiceVerdict]:
-        """Fill the free places: ``back``, several versions, callers, then by name."""
+        """Choose up to ``limit`` further services, which have no problem.
+
+        First come the recovered services in ``back``, then services with several
+        versions, then services with callers, then the rest by name.
+        """
         catalog, names = self._catalog, self._catalog.names()
         called: list[str] = []
         async for part in self._lane.slices(names):
@@ -245,10 +255,10 @@ class ServiceSeries:
             }
         }
 
-    async def _harm(self, survey: Survey) -> Samples:
-        """Return what tells a failure from a scale-down, if the catalog knows it."""
+    async def _failure_totals(self, survey: Survey) -> Samples:
+        """Return the metrics that distinguish a failure from a scale-down."""
         catalog = self._catalog
-        if not catalog.rules.service_states:  # It would show no loss.
+        if not catalog.rules.service_states:  # The old schema does not track losses.
             return {}
         unserved = {
             one.name
@@ -318,7 +328,7 @@ def _together(
 ) -> dict[tuple[str, ...], float]:
     if (group := together(survey.down)) is None:
         return {}
-    # The time of the group is cut to whole seconds.
+    # The group's start time is truncated to whole seconds.
     first_ms = int(datetime.fromisoformat(group.since).timestamp()) * 1000
     within = range(first_ms, first_ms + 1000 + TOGETHER_MS)
     return {(one.name,): group.count for one in shown if since_ms(one) in within}
@@ -329,7 +339,7 @@ def _by_state(counts: Counter[HealthState]) -> dict[tuple[str, ...], float]:
 
 
 def _one_line(text: str) -> str:
-    """Keep control characters out of pages, and out of Prometheus' parser."""
+    """Replace control characters, which would break alerts or Prometheus' parser."""
     if not text.isprintable():
         text = "".join(one if one.isprintable() else " " for one in text)
     return text.strip()

@@ -1,4 +1,4 @@
-"""Whether the calls of a service need another datacenter, and can trust it."""
+"""Checks whether a service depends on another datacenter, and its link is current."""
 
 from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.reach import would_reach
@@ -21,10 +21,11 @@ def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """Return the only datacenter that serves a name, by intent; empty: none.
+    """Return the remote datacenter if, by design, it alone serves a name; else ''.
 
-    Such a service is never down here, so its link must page for it. While ``shop``
-    has an available instance here, ``shop@west`` is only a reserve for its policy.
+    Such a service never counts as down here, so the link's alert must page for it.
+    While ``shop`` has an available instance here, ``shop@west`` is only a fallback for
+    its policy.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
@@ -32,16 +33,17 @@ def only_there(catalog: Catalog, name: str) -> str:
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)
-    if outage is None and catalog.instances.service(name):  # All ours are cut off.
+    # All local instances are ejected.
+    if outage is None and catalog.instances.service(name):
         return ""
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED
     return failover.datacenter if is_accepted or catalog.may_be_empty(name) else ""
 
 
 def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:
-    """Return when the copies of a link were last current; None: they still are.
+    """Return when a link's copies were last current, or None if they still are.
 
-    A link that was stopped gets as much time to restart as one that was killed.
+    A link that was stopped cleanly gets the same grace period as one that was killed.
     """
     record = catalog.syncs.records.get(link_name(datacenter))
     if record is None:
@@ -53,14 +55,14 @@ def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | N
 
 
 def is_current(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True unless a service has its instances from a link that is not current."""
+    """True unless a service gets its instances from an outdated link."""
     failover = catalog.failovers.get(name)
     there = failover.datacenter if failover else datacenter_of(name)
     return not there or outdated_since_ms(catalog, there, now_ms) is None
 
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if a current link would take the calls, should the service list nothing."""
+    """True if a current link would take over if the service had no instance."""
     for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)

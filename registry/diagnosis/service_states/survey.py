@@ -1,4 +1,4 @@
-"""Judges all services, with pauses, and notices when many went down together."""
+"""Evaluates the state of all services, and detects when many went down together."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -21,9 +21,10 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, Together
 from registry.wire.times import time_of
 
-# So many services that go down within this time probably have one cause.
+# If at least MIN_TOGETHER services go down within TOGETHER_MS, they probably have a
+# common cause.
 MIN_TOGETHER, TOGETHER_MS = 5, 60_000
-# How many of them are named.
+# The most services of such a group that a message names.
 MAX_NAMED = 3
 
 _ORDER = {health: place for place, health in enumerate(HealthState)}
@@ -31,17 +32,18 @@ _ORDER = {health: place for place, health in enumerate(HealthState)}
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The services that a client may discover."""
+    """The states of all services that a client may discover."""
 
     # The services that have a problem, or that list none of their instances. The
     # worst come first, and among equals those with callers, then the newest.
     unwell: list[ServiceVerdict]
-    # Counts the services that are in ``unwell`` or have an instance.
+    # The number of services in each state. It covers the services that are in
+    # ``unwell`` or have an instance.
     counts: Counter[HealthState]
-    # Instances that are lost or unhealthy, unless their service may be empty or is
-    # dismissed.
+    # The number of lost or unhealthy instances, except in services that are allowed to
+    # be empty or are dismissed.
     failed: int
-    # By name. They may be in ``unwell``, too.
+    # The slow services, sorted by name. They may also be in ``unwell``.
     slow: list[ServiceVerdict]
 
     @property
@@ -51,7 +53,7 @@ class Survey:
 
 
 async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> Survey:
-    """Judge each service. A plainly healthy one costs a microsecond or two."""
+    """Evaluate every service. A plainly healthy one costs a microsecond or two."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     setbacks, expectations = catalog.setbacks, catalog.expectations
     suspects: set[str] = {
@@ -104,7 +106,7 @@ async def down_of(
 
 
 def together(down: Iterable[ServiceVerdict]) -> Together | None:
-    """Return the largest group of these services; None if there are only a few."""
+    """Return the largest group that went down together, or None if it is small."""
     in_order = sorted(down, key=lambda one: (since_ms(one), one.name))
     times = list(map(since_ms, in_order))
     count = first = first_of_most = 0
@@ -127,7 +129,7 @@ def together(down: Iterable[ServiceVerdict]) -> Together | None:
 
 
 def _common_link(group: list[ServiceVerdict]) -> str:
-    """Name the broken link that most of these services depend on; empty: none."""
+    """Describe the outdated link that most of these services depend on, or ''."""
     links = Counter(one.failed_over_to for one in group if one.is_outdated)
     for there, count in links.most_common(1):
         if 2 * count > len(group):
@@ -136,7 +138,7 @@ def _common_link(group: list[ServiceVerdict]) -> str:
 
 
 def _common_host(addresses: list[str]) -> str:
-    """Name the host that has most of these addresses; empty if none has."""
+    """Describe the host that has most of these addresses, or return ''."""
     places = filter(None, map(split_host_port, addresses))
     for host, count in Counter(host for host, _ in places).most_common(1):
         if 2 * count > len(addresses):

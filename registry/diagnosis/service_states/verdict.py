@@ -1,4 +1,4 @@
-"""The one definition of a service's state. Whatever shows a state has it from here.
+"""Defines the state of a service. All code that shows a state gets it from here.
 
     down       callers get no instance, nearly all calls fail, or it keeps crashing
     degraded   it has a problem, but is not down
@@ -8,8 +8,8 @@
 A service that is failed over is degraded instead of down, as long as the failover
 really serves its callers. A service of another datacenter never has a problem here.
 
-The leader ends old losses and relapses through the log, and only failovers and calls
-are judged by the clock. So replicas with the same catalog and the same reports agree.
+The leader expires old losses and relapses through the log. Only failovers and calls
+depend on the local clock. So replicas with the same catalog and the same reports agree.
 """
 
 from collections import Counter
@@ -45,40 +45,41 @@ from registry.support.names.addresses import host_port
 from registry.support.names.remote_names import is_remote
 from registry.wire.states import HealthState, ProblemCode, Slowness
 
-# Calls fail if at least this share, and so many, of the last minute's have failed.
+# Calls count as failing if both this share and this number failed in the last minute.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
-# The same for hung calls. Some hedged calls look like them, so it takes more.
+# The same thresholds for hung calls. They are higher, as hedged calls can look hung.
 HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
 class Problem(Struct, frozen=True, gc=False):
-    """One thing that is wrong. ``cause`` is that of the instance at ``address``."""
+    """One problem of a service. ``cause`` belongs to the instance at ``address``."""
 
     code: ProblemCode
     # When the problem began; 0 if that is not known.
     since_ms: int = 0
     cause: str = ""
     address: str = ""
-    # How many instances, or crashes.
+    # The number of affected instances, or of crashes.
     count: int = 0
     # For UNROUTED: the route that has no instance.
     route: Route | None = None
-    # For WORSE_VERSION: the version, and its figures in words.
+    # For WORSE_VERSION: the version, and a description of its traffic metrics.
     version: str = ""
     reason: str = ""
 
 
 class Tally(Struct, frozen=True, gc=False):
-    """The addresses of a service. Each counts once; those that are lost are gone.
+    """Counts a service's addresses by status. Each address counts once.
 
-    Dead instances that others have replaced do not count.
+    ``lost`` counts addresses that are no longer registered. Dead instances that others
+    have replaced do not count.
     """
 
     listed: int = 0
     unhealthy: int = 0
     cut_off: int = 0
     starting: int = 0
-    # Includes addresses that are in maintenance, ending, or cut off by an operator.
+    # Includes addresses in maintenance, terminating, or ejected by an operator.
     drained: int = 0
     lost: int = 0
 
@@ -91,22 +92,23 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
     problems: tuple[Problem, ...]
     tally: Tally
     expectation: Expectation | None
-    # The record of a service that lists nothing.
+    # The catalog's outage record, if the service lists no instance.
     outage: Outage | None
     calls: Calls
-    # The datacenter whose instances it lists, and the number of their addresses.
+    # During a failover: the datacenter whose instances the service lists, and the
+    # number of their addresses.
     failed_over_to: str = ""
     stand_ins: int = 0
     # True if the link to that datacenter is not current.
     is_outdated: bool = False
-    # So many of the listed instances are rolled back or retired.
+    # How many of the listed instances run a rolled-back or retired version.
     retired: int = 0
-    # Only of a service that is healthy or degraded. It is no problem.
+    # Set only for a healthy or degraded service. Slowness does not count as a problem.
     slow: Slowness | None = None
 
     @property
     def state(self) -> ServiceState:
-        """The value of the field ``state``, which knows nothing of degradation."""
+        """The value of the API field ``state``, which has no "degraded"."""
         if self.health in (HealthState.HEALTHY, HealthState.DEGRADED):
             is_up = self.tally.listed or self.stand_ins
             return ServiceState.UP if is_up else ServiceState.IDLE
@@ -125,7 +127,7 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
 
     @property
     def reason(self) -> Reason:
-        """The value of the field ``reason`` of a service that is down."""
+        """The value of the API field ``reason``, for a service that is down."""
         if self.problems and self.problems[0].code is ProblemCode.CALLS_FAIL:
             return Reason.FAILING
         if self.outage is not None:
@@ -139,7 +141,8 @@ _CODES = {
     Reason.FAILING: ProblemCode.UNHEALTHY,
     Reason.MISSED: ProblemCode.MISSED,
 }
-# The causes of NO_LEADER, whose address is that of the last leader.
+# The cause texts for NO_LEADER. "This instance" is the last leader, whose address the
+# problem carries.
 _LAST_LEADER = {
     LockEnd.RELEASED: "this instance released it",
     LockEnd.NOT_RENEWED: "this instance did not renew it in time",
@@ -152,7 +155,7 @@ _LAST_LEADER = {
 def verdict_of(
     catalog: Catalog, versions: Versions, name: str, now_ms: int
 ) -> ServiceVerdict:
-    """Judge one service. It reads each instance only if some are not listed."""
+    """Evaluate one service. Instances are visited only if some are not listed."""
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
         for version, reason in versions.comparisons.worse(name)
@@ -178,7 +181,7 @@ def is_plain(catalog: Catalog, service: StoredService) -> bool:
 
 
 class _Judge:
-    """Judges one service at one moment."""
+    """Computes the state of one service at one moment."""
 
     def __init__(
         self, catalog: Catalog, name: ServiceName, calls: Calls, worse: list[Problem],
@@ -198,7 +201,7 @@ class _Judge:
         self._cut_off: list[Instance] = []
         self._tally = self._count()
         self._reach = reach_of(catalog, name)
-        # The instances that count for an expectation.
+        # The number of instances that count towards the expected number.
         self._counted = self._tally.listed - self._reach.retired
 
     def verdict(self, failing: FailingCalls) -> ServiceVerdict:
@@ -209,10 +212,11 @@ class _Judge:
             health, problems = self._failed_over(failover, outdated_ms)
         else:
             health, problems = self._health()
-            if health is HealthState.DOWN:  # The alert for a missing leader must stay.
+            if health is HealthState.DOWN:  # Keep alerting on a missing leader, too.
                 problems += tuple(self._of_election())
-        # Calls are reported under the service that took them. So while a policy fails
-        # over, that service decides, and the trial calls to this one do not.
+        # Calls are reported under the service that received them. So during a policy
+        # failover, judge by the calls to the failover target, and ignore the trial
+        # calls to this service.
         failing_ms = failing.since_ms(self._reach.taken_by, self._now_ms)
         if failing_ms and not self._ignores_failing_calls(health):
             code, health = ProblemCode.CALLS_FAIL, HealthState.DOWN
@@ -233,12 +237,13 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        # The errors of a shared failover may be those of other callers. A local one
-        # pages by itself, but a remote one never does.
+        # Errors at a shared failover target may come from other callers. A local target
+        # pages for them itself, but a remote one never does.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
-        # An expectation of 0 excuses the service's own instances, as for crashes.
+        # A service that expects 0 instances is not down when its own instances fail
+        # calls, just as when they crash.
         is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
         is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
         return is_excused or is_settled or is_remote(self._name)
@@ -246,12 +251,16 @@ class _Judge:
     def _failed_over(
         self, failover: Failover, outdated_ms: int | None
     ) -> tuple[HealthState, tuple[Problem, ...]]:
-        """The one problem FAILED_OVER stands for all trouble of its own instances."""
+        """Return the state and problems of a service that is failed over.
+
+        A single FAILED_OVER problem covers everything that is wrong with its own
+        instances.
+        """
         catalog, name, outage = self._catalog, self._name, self._outage
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         gaps = self._reach.gaps
-        # Calls for the leader count like ordinary ones, as no failover takes them.
+        # Calls for the leader cannot fail over, so they count like ordinary calls.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -295,12 +304,14 @@ class _Judge:
             return HealthState.HEALTHY if self._tally.listed else empty, ()
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
-        # The catalog excuses a service only at its next transition.
+        # The catalog clears the outage of a service that may be empty only at its next
+        # transition, so check that here.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
-        # With a standby it would be down between its crashes, and degraded during them.
+        # Not with a standby: the service would then count as down between its crashes,
+        # but only as degraded during them.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if self._all_fail() and (self._tally.listed or self._misses_failover()):
@@ -339,7 +350,7 @@ class _Judge:
                 drained += 1
             else:
                 starting += 1
-        # Instances that are cut off are listed if there are no others.
+        # Ejected instances stay listed if there are no others.
         unhealthy, cut_off = len(self._unhealthy), len(self._cut_off)
         cut_off *= not self._catalog.is_panic(self._name)
         listed = (
@@ -348,7 +359,10 @@ class _Judge:
         return Tally(listed, unhealthy, cut_off, starting, drained, lost)
 
     def _crashing(self, present: Outage | None) -> Problem | None:
-        """Count the outages by a failure, also the ``present`` one, or the crashes."""
+        """Return a CRASHING problem if outages or crashes keep recurring.
+
+        ``present`` is the current outage. It counts too, if a failure caused it.
+        """
         if self._may_be_empty:
             return None
         if (relapses := self._catalog.setbacks.relapses.get(self._name)) is not None:
@@ -369,7 +383,7 @@ class _Judge:
         return Problem(code, found.since_ms, found.cause, found.address, found.count)
 
     def _lists_since(self, at_ms: int) -> bool:
-        """True if a listed instance has been there since that time."""
+        """True if a healthy instance has been registered since ``at_ms`` or earlier."""
         instances = self._service.shown.values() if self._service else ()
         return any(
             i.status is Status.HEALTHY and began_ms(i) <= at_ms for i in instances
@@ -410,10 +424,10 @@ class _Judge:
             yield _of_breakers(self._cut_off)
 
     def _has_enough(self) -> bool:
-        """True if the expected number is listed. Then the others do not matter.
+        """True if the expected number is listed. Failed instances then do not matter.
 
-        A service that may be empty still has a problem if it has callers, and only
-        instances that fail.
+        A service that may be empty still has a problem if it has callers and all its
+        instances fail.
         """
         if self._expectation is None:
             return False
@@ -454,9 +468,10 @@ class _Judge:
         return any(self._fails(gap) for gap in self._reach.gaps if not gap.route.match)
 
     def _misses_failover(self) -> bool:
-        """True if callers miss a service that is meant to run only in its failover.
+        """True if a service runs only in its failover, and callers get no instance.
 
-        The catalog counts no misses for it. A link that is not current pages by itself.
+        The catalog records no missed lookups for such a service. An outdated link is
+        not reported here, as it pages by itself.
         """
         others = self._catalog.policies.in_force(self._name).failover
         if not others or self._reach.taken_by or not self._is_called():
@@ -466,7 +481,11 @@ class _Judge:
         return self._outage is None
 
     def _unrouted(self, gap: Gap, earliest_ms: int = 0) -> Problem:
-        """Date the problem from the policy, the last unlisting, or the lead's end."""
+        """Return the UNROUTED problem for a route that has no instance.
+
+        It dates from the latest of: the policy change, the last unlisting, and the end
+        of leadership.
+        """
         election = self._catalog.elections.get(self._name)
         if gap.is_for_leader and election is not None:
             earliest_ms = max(earliest_ms, election.since_ms)
@@ -478,7 +497,7 @@ class _Judge:
 
 
 def problem_of(outage: Outage) -> Problem:
-    """Return the problem that a stored outage stands for."""
+    """Convert a stored outage to a problem."""
     return Problem(_CODES[outage.reason], outage.since_ms, outage.cause, outage.address)
 
 

@@ -1,4 +1,4 @@
-"""A verdict in the words that the console, the commands and `why` all show."""
+"""Describes a service's state in words, for the console, the commands and `why`."""
 
 import shlex
 
@@ -13,7 +13,7 @@ from registry.support.wording.phrases import age, error_text
 from registry.wire.advice import ADVICE
 from registry.wire.states import HealthState, ProblemCode
 
-# Without this, the cause "lease expired" suggests a fault of the network.
+# Without this note, the cause "lease expired" would suggest a network fault.
 _RESTARTED = (
     "; the program ended without deregistering, and another registration took its place"
 )
@@ -112,7 +112,10 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
 
 
 def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
-    """Name the commonest result of failing calls. Scripts know the text without it."""
+    """Name the most common error of failing calls.
+
+    This is separate from the problem's text, which scripts may rely on.
+    """
     is_own = reach_of(catalog, verdict.name).taken_by in ("", verdict.name)
     error = (
         is_own and problem.code is ProblemCode.CALLS_FAIL and verdict.calls.commonest
@@ -121,7 +124,7 @@ def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> st
 
 
 def _is_outage(problem: Problem, verdict: ServiceVerdict) -> bool:
-    """A service that is down may have lesser problems, too."""
+    """True for the problem that makes a service down, not for its lesser ones."""
     return verdict.health is HealthState.DOWN and problem == verdict.problems[0]
 
 
@@ -139,7 +142,7 @@ def _trouble_here(verdict: ServiceVerdict) -> str:
 
 
 def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
-    """Say what to try."""
+    """Return the advice for a problem."""
     is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
     key = "empty" if is_gone and _is_outage(problem, verdict) else problem.code.value
     if problem.code is ProblemCode.FAILED_OVER and verdict.is_outdated:

@@ -1,4 +1,4 @@
-"""Why something is, or is not, in the list: one replica's answer to `registry why`.
+"""Explains why an instance is or is not listed, for `registry why` at one replica.
 
 ``why_match`` finds what a query names. This file collects what the catalog, the refused
 writes and the cluster view know about that, and ``findings`` turns it into text.
@@ -79,7 +79,7 @@ MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
 MAX_OF_TOKENS = 5
-# So many instances of a service are searched for one that a probe reaches.
+# The most instances of a service to search for one that its probe reaches.
 MAX_SEARCHED = 200
 
 _WORDS = re.compile(r"[\w.~-]+")
@@ -88,17 +88,18 @@ _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
 
 
 class _Summary:
-    """What an answer needs from all that match, as these may be very many."""
+    """A summary of the matching instances, of which there may be very many."""
 
     def __init__(self) -> None:
         self.healthy = 0
         # The first instances with problems, and the first without.
         self.unwell: list[Instance] = []
         self.well: list[Instance] = []
-        # The instances that a name does not reach, or that their datacenter holds back.
+        # Instances that are blocked from a name, or whose own datacenter has rolled
+        # back or retired their version.
         self.restricted: list[Instance] = []
         self.hosts: dict[str, None] = {}
-        # These three include ended registrations.
+        # The next three collections also cover ended registrations.
         self.names: dict[str, None] = {}
         self.ids: set[str] = set()
         self.places: set[tuple[str, int]] = set()
@@ -136,7 +137,8 @@ class Why:
     ) -> None:
         """``look_up_failure`` says why DNS and xDS have no address for a host.
 
-        ``known_ids`` returns a registration's ids besides ours, its client's first.
+        ``known_ids`` returns a registration's other ids, starting with the one that its
+        client uses.
         """
         self._known_ids = known_ids
         self._is_in_kubernetes = is_in_kubernetes
@@ -159,8 +161,9 @@ class Why:
     ) -> Explanation:
         """Explain a service name, an id, ``host:port``, a host, a machine or a link.
 
-        ``sees(name)`` tells whether the client may know of a service. The answer is as
-        if there were no others. ``is_exact``: do not search the ids of clients.
+        ``sees(name)`` returns True if the client may discover a service. All other
+        services are treated as nonexistent. With ``is_exact``, do not search
+        client-chosen ids.
         """
         twins: list[Finding] = []
         if self.catalog.failovers.datacenters() and not self.catalog.counts(query)[0]:
@@ -169,10 +172,10 @@ class Why:
         if twins and match.kind == "nothing":
             match = Match("address" if place_of(query) else "host")
         summary = await self._summary(match)
-        # Instances with problems come first, so that they are not cut off the answer.
+        # Instances with problems come first, so that truncation does not drop them.
         first = (*summary.unwell, *summary.well)[:MAX_INSTANCES]
         machines = await self._machines(match.machines, _ours(first), sees)
-        # Nothing below waits. The steps above pause only for very many instances.
+        # Nothing below awaits. The steps above yield only if very many instances match.
         is_service = match.kind == "service"
         names = (query,) if is_service else tuple(islice(summary.names, MAX_NAMES))
         known = Explanation(query, match.kind, names, self._view(), match.nearest)
@@ -198,8 +201,8 @@ class Why:
         return summary
 
     def _add_instances(self, known: Explanation, sees: Sees) -> None:
-        """Add the drains and neighbours of the instances in the answer."""
-        # Our drains, machines and services say nothing of a remote instance's address.
+        """Add the drains and shared addresses of the instances in the answer."""
+        # Local drains, machines and services do not apply to a remote instance.
         listed = _ours(known.instances)
         known.drains = self._drains(listed)
         known.in_maintenance = frozenset(self._in_maintenance(listed))
@@ -221,7 +224,7 @@ class Why:
         )
 
     def _add_routing(self, known: Explanation, summary: _Summary, sees: Sees) -> None:
-        """Add why calls go elsewhere than the statuses suggest."""
+        """Add the reasons why a healthy instance may get no calls."""
         healthy = [one for one in known.instances if one.status is Status.HEALTHY]
         for name in dict.fromkeys(one.registration.name for one in healthy):
             own = [one for one in healthy if one.registration.name == name]
@@ -291,10 +294,11 @@ class Why:
         known.copies, known.of_syncs = copies, tuple(islice(of_syncs, MAX_OF_SYNCS))
 
     def _add_requests(self, known: Explanation, summary: _Summary, sees: Sees) -> None:
-        """Add the requests that this replica has refused or found odd."""
+        """Add the requests that this replica has refused or warned about."""
 
         def may_show(sent: Sent) -> bool:
-            # Heartbeats have only an id. Without a name, "" stands for any service.
+            # A heartbeat carries an id but no service name. sees("") is True only for a
+            # client that may discover all services.
             return sees(sent.name) or (not sent.name and sent.service_id in summary.ids)
 
         refusals = filter(may_show, self._refused(known.query))
@@ -305,7 +309,7 @@ class Why:
         known.of_tokens = tuple(islice(self._of_tokens(known, sees), MAX_OF_TOKENS))
 
     def _of_tokens(self, known: Explanation, sees: Sees) -> Iterator[Finding]:
-        """Find tokens that were refused since the last heartbeat that counted."""
+        """Yield findings for tokens refused since the last accepted heartbeat."""
         catalog = self.catalog
         unwell = (one for one in known.instances if one.status is not Status.HEALTHY)
         lost = (end for end in known.gone if kind_of(end.cause) in LOSSES)
@@ -332,7 +336,7 @@ class Why:
         return plans_of(registration, self._settings)
 
     def client_id(self, service_id: str) -> str:
-        """Return the id that a registration's client knows; empty if it is ours."""
+        """Return the id that a registration's client uses, or '' if that is our id."""
         registration = self.catalog.last_holder(service_id)
         ids = () if registration is None else self._known_ids(registration)
         return ids[0] if ids else ""
@@ -346,9 +350,10 @@ class Why:
         address: tuple[str, int] | None = None,
         shared: bool = False,
     ) -> tuple[list[ServiceId], int]:
-        """Return a page of a service's ids, sorted, and how many all pages have.
+        """Return a sorted page of a service's ids, and the total number of ids.
 
-        ``shared``: only at addresses that have several. Some may have ended meanwhile.
+        With ``shared``, include only addresses that have several registrations. Some of
+        the registrations may have ended by the time this returns.
         """
         catalog = self.catalog
         keys: Iterable[Key] = ()
@@ -369,7 +374,7 @@ class Why:
         return heapq.nsmallest(limit, ids), total
 
     def _lost(self, host: str, sees: Sees) -> dict[str, Finding]:
-        """Find what a host has lost in the last hour, or what is still down."""
+        """Find a host's services that were lost in the last hour, or are still down."""
         catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
         last: dict[Key, Gone] = {}
         for gone in seen_of(catalog.tombstones.at(host), sees):
@@ -391,7 +396,7 @@ class Why:
     async def _machines(
         self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
     ) -> tuple[Machine, ...]:
-        """Add the machines that are in trouble under these instances."""
+        """Return the named machines, plus unhealthy machines of these instances."""
         machines = {one.name.lower(): one for one in named if one.records}
         for instance in instances:
             for record in self.catalog.machines.over(instance.registration):
@@ -407,7 +412,7 @@ class Why:
         self, known: Explanation, copies: Collection[Copy], sees: Sees,
         *, is_missing: bool,
     ) -> Iterator[Finding]:  # fmt: skip
-        """Any sync may be the reason why something is missing."""
+        """Yield findings about syncs. If nothing matched, any sync may be at fault."""
         query, links = known.query, map(link_name, known.links)
         names = dict.fromkeys((*links, *(copy.sync for copy in copies)))
         records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
@@ -446,7 +451,8 @@ class Why:
         service = callee_in(self.catalog, name)
         calls = (CallKind(attributes=dict(one)) for one in routes_of(service.policy))
         *matched, usual = map(service.destination, calls)
-        # The versions that fit only a share of 0 %, and those that a match leads to.
+        # idle: versions that only a 0 % split routes to. called: versions that a route
+        # with match conditions leads to.
         idle, called = set[str](), set[str]()
         for one in own:
             if any(at.reason(one, at.split.substitutes) != SUBSET for at in matched):
@@ -461,7 +467,7 @@ class Why:
                 known.held_back[name] = sorted(held)
 
     def _is_never_reached(self, name: str) -> bool:
-        """A network policy blocks all pods of a service alike."""
+        """True if probes reach no instance, as when a network policy blocks them."""
         service = self.catalog.instances.service(name)
         instances = service.shown.values() if service else ()
         return not any(map(is_reached, islice(instances, MAX_SEARCHED)))
@@ -473,7 +479,7 @@ class Why:
     def _services(
         self, ids: Iterable[ServiceId], names: Iterable[str], sees: Sees
     ) -> dict[ServiceId, str]:
-        """Return the service of each id; nothing if all have the same as ``names``."""
+        """Map each id to its service. Empty if the answer has only one service."""
         holders = filter(None, map(self.catalog.last_holder, ids))
         found: dict[ServiceId, str] = {
             r.service_id: r.name for r in holders if sees(r.name)
@@ -508,7 +514,7 @@ class Why:
         return ()
 
     def _warned(self, query: str, summary: _Summary) -> tuple[tuple[Warned, int], ...]:
-        """Return what clients sent wrong about a query, or about its instances."""
+        """Return the warnings about requests for the query or its instances."""
         place = split_host_port(query)
         subjects = {query, place[0]} if place else {query}
         subjects.update(summary.names, summary.ids)
@@ -517,7 +523,10 @@ class Why:
     def _troubles(
         self, query: str, names: Sequence[str], sees: Sees
     ) -> tuple[ClientTrouble, ...]:
-        """Return the troubles of a client or of services, in both directions."""
+        """Return the troubles of a client, or of these services.
+
+        If one machine ended another's registrations, the reverse direction is included.
+        """
         seen = [
             one
             for one in self._refusals.troubles.recent(self._clock.now_s())
@@ -564,7 +573,7 @@ class Why:
         slots = {
             r.service_id: self.catalog.instances.slot(instance_key(r)) for r in shared
         }
-        # An instance may have ended while the search paused.
+        # An instance may have ended while the search was yielding.
         return {i: slot.ids for i, slot in slots.items() if slot is not None}
 
     def _shared(

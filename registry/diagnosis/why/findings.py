@@ -55,7 +55,7 @@ from registry.wire.explanations import MAX_GONE, ClientTrouble, Matched
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 
-# The code of the advice for an instance, by the kind of its cause.
+# Maps the kind of an instance's cause to the key of its advice.
 _ADVICE_BY_KIND = {
     **dict.fromkeys(BY_SOURCE, "unhealthy_at_source"),
     CauseKind.REPORTED_UNHEALTHY: "reported_unhealthy",
@@ -64,7 +64,7 @@ _ADVICE_BY_KIND = {
     CauseKind.PORT_CLOSED: "port_closed",
     CauseKind.LEASE_EXPIRED: "lease_expired",
 }
-# The same for a probe that fails. Other failures get "check_failed".
+# Maps a probe failure to the key of its advice. The default is "check_failed".
 _ADVICE_BY_FAILURE = {
     ProbeFailure.DENIED: "check_denied",
     ProbeFailure.AT_LOOPBACK: "check_at_loopback",
@@ -76,16 +76,16 @@ _ADVICE_BY_FAILURE = {
     ProbeFailure.UNKNOWN_HOST: "check_unknown_host",
     ProbeFailure.NOT_UNDERSTOOD: "check_protocol",
 }
-# A named check has settings for TLS, which its advice names.
+# A named check has its own TLS settings, so its advice refers to those.
 _ADVICE_FOR_NAMED_CHECK = _ADVICE_BY_FAILURE | {
     ProbeFailure.CERTIFICATE: "check_tls",
     ProbeFailure.HANDSHAKE: "check_tls",
 }
-# What a network policy does to a probe: kube-router rejects it, Calico and Cilium drop
-# it.
+# How a probe fails if a network policy blocks it. kube-router rejects the connection;
+# Calico and Cilium drop the packets.
 _BLOCKED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE, ProbeFailure.TIMED_OUT)
 
-# What a breaker means for its instance; "since" and the time follow.
+# The text for each breaker state. A message appends "since" and the time.
 BREAKERS = {
     BreakerState.OPEN: "is cut off",
     BreakerState.HALF_OPEN: "gets only trial calls",
@@ -95,7 +95,7 @@ BREAKERS = {
 }
 
 MAX_UNROUTED = 5
-# How many of the services at one address are named.
+# The most services at one address that a message names.
 MAX_SHARING = 8
 
 
@@ -112,7 +112,7 @@ class Explanation(msgspec.Struct):
     healthy: int = 0
     instances: tuple[Instance, ...] = ()
     drains: tuple[tuple[ServiceId, Drain], ...] = ()
-    # All registrations of each instance that has several, by the id that it shows.
+    # For an instance with several registrations, maps its visible id to all its ids.
     sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
     # The last transition of each instance that is gone, newest first.
     gone: tuple[Transition, ...] = ()
@@ -121,7 +121,7 @@ class Explanation(msgspec.Struct):
     shared: tuple[tuple[str, tuple[str, ...]], ...] = ()
     refusals: tuple[Refusal, ...] = ()
     findings: tuple[Finding, ...] = ()
-    # Services that list instances that are cut off, because no others are left.
+    # Services that list ejected instances, because no others are left.
     panicking: tuple[str, ...] = ()
     # Each warning with the time when it was last seen, newest first.
     warnings: tuple[tuple[Warned, int], ...] = ()
@@ -129,40 +129,41 @@ class Explanation(msgspec.Struct):
     in_maintenance: frozenset[ServiceId] = frozenset()
     # Hosts that this replica has failed to resolve for DNS or xDS, and why.
     unresolved: tuple[tuple[str, str], ...] = ()
-    # The id that a registration's client knows, where it differs from ours.
+    # The id that a registration's client uses, where it differs from ours.
     client_ids: Mapping[ServiceId, str] = {}
-    # The machines that the query names, and those in trouble under its instances.
+    # The machines that the query names, and unhealthy machines of its instances.
     machines: tuple[Machine, ...] = ()
-    # The registrations and checks of which the body of an answer is kept.
+    # The (registration, check) pairs for which a response body is stored.
     with_body: frozenset[tuple[ServiceId, str]] = frozenset()
-    # The registrations in ``gone`` that a heartbeat brings back.
+    # The registrations in ``gone`` that a heartbeat would revive.
     revivable: Mapping[ServiceId, Registration] = {}
     # The addresses in ``shared`` at which every instance has chosen to share.
     shared_by_choice: frozenset[str] = frozenset()
     # The service of each registration, if the answer is about several services.
     service_names: Mapping[ServiceId, str] = {}
-    # What the clients of these services, or the client at this host, have done lately.
+    # Recent troubles of the clients of these services, or of the client at this host.
     client_troubles: tuple[ClientTrouble, ...] = ()
-    # The marks of those present and ended registrations that are copies.
+    # The origin and sync of each registration, current or ended, that is a copy.
     copies: Mapping[ServiceId, Copy] = {}
-    # What is wrong with their syncs.
+    # Findings about the syncs that made those copies.
     of_syncs: tuple[Finding, ...] = ()
-    # The last loss of each service on a host that still has other instances.
+    # For a host that still has instances: the last instance that each service lost
+    # there.
     lost: Mapping[str, Finding] = {}
-    # The healthy ones among ``instances`` that their policy gives no calls.
+    # The healthy instances to which their policy routes no calls.
     unrouted: tuple[Instance, ...] = ()
     # By service: the versions of ``instances`` that get no calls on purpose.
     held_back: dict[str, list[str]] = {}
-    # The names that do not reach instances, as another token's service had them first.
+    # Findings about blocked names, which another token's service had first.
     barred: tuple[Finding, ...] = ()
-    # The datacenters whose links matter to the answer, and what is known through them.
+    # The linked datacenters that matter to the answer, and findings about those links.
     links: tuple[str, ...] = ()
     of_links: tuple[Finding, ...] = ()
-    # The known tokens with which heartbeats of these registrations were refused.
+    # Findings about removed or expired tokens whose heartbeats were refused.
     of_tokens: tuple[Finding, ...] = ()
     # The services whose checks a network policy of Kubernetes may block.
     blocked: tuple[str, ...] = ()
-    # The dead ones among ``instances`` whose place others have taken.
+    # The ids of dead instances that other instances have replaced.
     replaced: frozenset[ServiceId] = frozenset()
 
 
@@ -226,7 +227,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
 
 
 def _is_only_remote(known: Explanation) -> bool:
-    """True if the query names a link, or something that only other datacenters have."""
+    """True if the query names a link, or exists only in other datacenters."""
     return is_remote(known.query) or (bool(known.of_links) and not known.names)
 
 
@@ -275,7 +276,7 @@ def _gone(end: Transition, known: Explanation) -> Finding:
 
 
 def _advice_on_replaced(r: Registration) -> str:
-    """Return the advice in the words of the protocol that made the registration."""
+    """Return the advice for a replaced registration, in its protocol's terms."""
     way_back = "let it register again under its id"
     if r.ttl_seconds:
         way_back = "its next heartbeat brings it back"
@@ -398,7 +399,7 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
     """True if the instance's cause is about this check."""
     if check.is_reported or result.state is CheckState.WARNING:
         return cause_kinds.quotes_result(instance.cause, result)
-    # The monitor wrote this cause, and names the check only if it probes several.
+    # The health monitor wrote this cause. It names the check only if it probes several.
     plans = plans_of(instance.registration, CheckSettings())
     if kind_of(instance.cause) is not CauseKind.CHECK_FAILED:
         return False
@@ -431,7 +432,7 @@ def _advice_on_check(
 def _about_body(
     advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
-    """Add why no body may be kept, if a check failed by the status of its answer."""
+    """If a check failed on its HTTP status and no body was kept, explain why."""
     if check in known.with_body or failure is not ProbeFailure.STATUS:
         return advice
     return f"{advice} {ADVICE['no_body']}"
@@ -481,7 +482,7 @@ def _advice_on_lenient(r: Registration, own: ProbeTarget) -> str:
 def _filled(
     code: str, r: Registration, target: ProbeTarget | None, settings: CheckSettings
 ) -> str:
-    """Return the advice with this code, about one probe of a registration."""
+    """Fill in the advice for ``code`` with the details of one probe."""
     host, port = (target.host, target.port) if target else (r.host, r.port)
     address = host_port(host, port)
     return ADVICE[code].format(
@@ -531,7 +532,7 @@ def is_reached(instance: Instance) -> bool:
 
 
 def is_well(instance: Instance) -> bool:
-    """Return whether there is no finding about an instance."""
+    """True if there is nothing to report about an instance."""
     breaker = instance.breaker
     is_closed = breaker is None or breaker.state not in BREAKERS
     return is_closed and not _is_unwell(instance)

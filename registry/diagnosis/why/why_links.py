@@ -1,7 +1,8 @@
-"""What `registry why` says of other datacenters: links, failovers, and remote twins.
+"""The findings of `registry why` about links, failovers and other datacenters.
 
-A remote instance is in an answer only under its own name or id, or as a stand-in. An
-equal address or id elsewhere is only a finding, as commands act on the instances.
+A remote instance is listed in an answer only if the query uses its remote name or id,
+or if it is a stand-in. A remote instance that merely has the same address or id (a
+"twin") yields only a finding, because commands act on the listed instances.
 """
 
 import shlex
@@ -33,7 +34,7 @@ from registry.wire.explanations import LinkState
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 
-# How many links, remote twins, services and patterns one answer names.
+# The most links, remote twins, services or patterns that one answer names.
 MAX_NAMED = 5
 
 
@@ -47,7 +48,7 @@ def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[Lin
 
 
 def links_of(catalog: Catalog, name: str) -> list[str]:
-    """Return the datacenters that matter to a service; first those that have it."""
+    """Return the datacenters relevant to a service, those that have it first."""
     linked = catalog.failovers.datacenters()
     if there := datacenter_of(name):
         return [there] if there in linked else []
@@ -60,7 +61,7 @@ def links_of(catalog: Catalog, name: str) -> list[str]:
 
 
 def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
-    """Say that a service is failed over, or why it is not although it lists nothing."""
+    """Report that a service is failed over, or why an empty service is not."""
     own = catalog.instances.service(name)
     if there := datacenter_of(name):
         if not catalog.failovers.has_link(there):
@@ -77,10 +78,10 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
 
 
 def _of_empty_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
-    """A policy's findings stand beside the links', as some callers ignore policies."""
+    """Yield findings on both the policy and the links: some callers ignore policies."""
     every = list(destinations_in(catalog, callee_in(catalog, name)))
     found = taker(every)
-    # A service is tried several times. It is empty only if it is so each time.
+    # A service can be several destinations. It counts as empty only if all are empty.
     tried = {d.name: d for d in every} | {d.name: d for d in every if not d.is_empty}
     if found is not None and found.name != name and sees(found.name):
         yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")
@@ -146,7 +147,7 @@ def held_back(instances: Iterable[Instance]) -> Iterator[Finding]:
 
 
 def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:
-    """Say what a link keeps. It is for clients that may discover all services."""
+    """Describe a link's copies and failover. The client must see all services."""
     syncs, link = catalog.syncs, link_name(there)
     report = syncs.records[link].report
     text = f"copies of the link to {there}: {len(syncs.copies_of(link))}"

@@ -17,10 +17,10 @@ from registry.support.names.remote_names import is_remote, linked_datacenter
 from registry.wire.explanations import Matched
 
 MAX_NEAREST = 5
-# The search for a client's id ends when it has found so many registrations.
+# The search for a client-chosen id stops after this many registrations.
 MAX_NAMESAKES = 10_000
 
-# Returns a registration's ids besides ours, its client's first.
+# Returns a registration's other ids, starting with the one that its client uses.
 KnownIds = Callable[[Registration], tuple[str, ...]]
 
 
@@ -33,7 +33,7 @@ class Match(NamedTuple):
     machines: Sequence[Machine] = ()
     # Similar names, if the query names nothing.
     nearest: tuple[str, ...] = ()
-    # True if the query is also the name of a service that has only a history.
+    # True if the query also names a service of which only the history is left.
     is_former_service: bool = False
 
 
@@ -44,10 +44,10 @@ class Matcher:
         self._known_ids = known_ids
 
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
-        """Return what a query names in the catalog as it is when the search ends.
+        """Return what a query names, as of the end of the search.
 
-        The ids of clients, similar names and the instances of a very large host are
-        older, as they take a search.
+        Client-chosen ids, similar names and the instances of a very large host may be
+        slightly older, because searching for them yields to the event loop.
         """
         match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
@@ -55,7 +55,8 @@ class Matcher:
             return match
         nearest: tuple[str, ...] = ()
         namesakes = [] if is_exact else await self._namesakes(query, sees)
-        # A mistyped name has a history once a policy was set for it.
+        # A mistyped name can have a history without any instance, if a policy was set
+        # for it.
         is_unknown = match.kind == "nothing" or (
             is_former_service
             and not any(t.host for t in self._catalog.history.of(query))
@@ -68,7 +69,7 @@ class Matcher:
         # The catalog may have changed during the search.
         match = await self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:
-            # The history of a service must not hide registrations that live.
+            # A former service's history must not hide live registrations with that id.
             by_id = self._by_id(query, sees, namesakes)
             match = by_id if by_id.found else match
         return match._replace(nearest=nearest, is_former_service=is_former_service)
@@ -76,7 +77,7 @@ class Matcher:
     async def _match(
         self, query: str, sees: Sees, namesakes: Sequence[str] = ()
     ) -> Match:
-        """``namesakes``: the registrations whose clients know them by this query."""
+        """Match a query. ``namesakes`` are the registrations whose client id it is."""
         catalog = self._catalog
         service = catalog.service(query)
         if (service is not None or catalog.history.of(query)) and sees(query):
@@ -108,7 +109,7 @@ class Matcher:
 
     def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:
         ids = dict.fromkeys((query, *namesakes))
-        # Several registrations may stand behind one instance.
+        # Several registrations may belong to one instance.
         instances = {
             each.registration.service_id: each
             for each in map(self._catalog.instance, ids)
@@ -118,7 +119,7 @@ class Matcher:
         return Match("registration", list(instances.values()), left)
 
     async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
-        """Search for present and ended registrations whose client has this id."""
+        """Find current and ended registrations whose client-chosen id is ``query``."""
         catalog = self._catalog
         keys = catalog.instances.own_keys()
         slots = (slot for key in keys for slot in catalog.instances.slots_at(key))
@@ -136,18 +137,18 @@ class Matcher:
         return found
 
     def _is_known_as(self, r: Registration, query: str) -> bool:
-        if r.copy is not None:  # Its id is the name of a pod or container, and a hash.
+        if r.copy is not None:  # A copy's id is the pod or container name plus a hash.
             return r.service_id.rpartition("-")[0] == query
         return query in self._known_ids(r)
 
 
 def instances_at(catalog: Catalog, keys: Iterable[Key], sees: Sees) -> list[Instance]:
-    """Return the instances at these addresses that the client may know of."""
+    """Return the instances at these addresses that the client may discover."""
     return [one for key in keys if sees(key[0]) for one in catalog.instances_at(key)]
 
 
 def seen_of(left: Iterable[Gone], sees: Sees) -> list[Gone]:
-    """Return the tombstones that the client may know of."""
+    """Return the tombstones that the client may discover."""
     return [gone for gone in left if sees(gone.registration.name)]
 
 

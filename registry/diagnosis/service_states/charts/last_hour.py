@@ -1,8 +1,8 @@
 """The instances and calls of each version, minute by minute for the last hour.
 
 Each replica keeps this in memory, so it knows nothing of the time before its start. For
-the time since, all replicas show the same: calls and marks have the times of the log,
-and all count the instances at the same times of the wall clock.
+the time since, all replicas show the same: calls and marks use the log's timestamps,
+and all replicas sample the instances at the same wall-clock times.
 
 When the memory budget evicts a service, its minutes until then are unknown.
 """
@@ -41,9 +41,9 @@ from registry.wire.traffic import TotalHistory, TrafficHistory, VersionSeries
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 # The most versions kept for one service, and in total. A canary is always kept.
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
-# A version with calls takes about so much memory.
+# Approximate memory use of a version that has calls.
 VERSION_BYTES = 2_050
-# The commands that wait to be added. Only a replay of the log brings more.
+# The most commands queued for adding. Only a log replay exceeds this.
 MAX_WAITING = 200
 # The rate of the current minute is averaged over at least this time.
 MIN_WINDOW_MS = 10_000
@@ -53,9 +53,9 @@ class _Version(Struct, gc=False):
     # Each change of the number of listed instances, with its minute; oldest first.
     listed: tuple[tuple[int, int], ...] = ()
     calls: Minutes | None = None
-    # When its first instance came; 0: it has had none.
+    # When the version's first instance registered, or 0 if it never had one.
     first_ms: int = 0
-    # The last minute with an instance; None: it has one now.
+    # The last minute in which it had an instance, or None if it has one now.
     gone: int | None = 0
 
     def last_minute(self) -> float:
@@ -72,7 +72,7 @@ class _Present(Struct, gc=False):
 
 
 class LastHour(Listener):
-    """Collects the figures for the charts of all services."""
+    """Collects the metrics for the charts of all services."""
 
     evictable_up_to = Worth.FAILING
 
@@ -93,17 +93,17 @@ class LastHour(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Calls and changes may have been skipped, so the hour begins again."""
+        """Discard the history, because calls and changes may have been skipped."""
         self._known_ms = self._clock.wall_ms()
         self._services: dict[str, dict[str, _Version]] = {}
         self._kept = 0
-        # After an eviction, a service that is added may have been here before. So its
-        # figures are unknown up to the minute in which it was added.
+        # After an eviction, a newly added service may be one that was evicted. So its
+        # metrics count as unknown up to the minute in which it was added.
         self._has_evicted = False
         self._unknown_until: dict[str, int] = {}
-        # The minute of the first look; None: the next look is the first.
+        # The minute of the first sample, or None before it is taken.
         self._first_minute: int | None = None
-        # The services that the next look visits.
+        # The services to visit in the next sample.
         self._changed: set[str] = set()
 
     def changed(self, keys: list[Key]) -> None:
@@ -143,7 +143,7 @@ class LastHour(Listener):
             await self._last_minute.forget_old()
 
     async def look(self, at_ms: int) -> None:
-        """Note the instances and the outages, as those just before ``at_ms``."""
+        """Sample the instances and outages, dated just before ``at_ms``."""
         is_set_back, self._looked_ms = at_ms < self._looked_ms - MINUTE_MS, at_ms
         if is_set_back or not self._context.view().caught_up:
             self.restored()
@@ -163,7 +163,7 @@ class LastHour(Listener):
             await self._forget(minute - MINUTES)
 
     async def _add_waiting(self) -> None:
-        """Several tasks may do this at once; the counts keep their order."""
+        """Add the queued counts in order. Several tasks may call this at once."""
         async for _ in self._lane.paced(iter(lambda: bool(self._waiting), False)):
             if not self._waiting:
                 return
@@ -195,7 +195,8 @@ class LastHour(Listener):
         self._kept += 1
         if self._has_evicted and name not in self._services:
             self._unknown_until[name] = self._clock.wall_ms() // MINUTE_MS
-            self._changed.add(name)  # Its instances must be counted again.
+            # The evicted service's instances must be counted again.
+            self._changed.add(name)
         found = self._services.setdefault(name, versions)[version] = _Version()
         return found
 
@@ -210,7 +211,7 @@ class LastHour(Listener):
         service = self._catalog.instances.service(name)
         if service is None or is_remote(name):
             return found
-        # An instance that registers again has a new time, also with the same version.
+        # Re-registering resets an instance's time, even if its version is unchanged.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
         panics = self._catalog.is_panic(name)
         async for part in self._lane.slices(list(service.shown.values())):
@@ -260,7 +261,7 @@ class LastHour(Listener):
         rounds = self._last_minute.of_versions(name)
         kept = self._services.get(name, {})
         versions = {k: v for k, v in kept.items() if v.last_minute() >= minutes.start}
-        # Add the versions that have come since the last look.
+        # Add the versions that have appeared since the last sample.
         canary, room = self._canary(name), MAX_VERSIONS - len(versions)
         for place, label in enumerate(sorted(present.keys() - versions.keys())):
             if place < room or label == canary:
@@ -307,7 +308,7 @@ class LastHour(Listener):
         now_ms = self._clock.wall_ms()
         minutes = _hour_until(now_ms)
         calls, errors, given_up = sums = [[0.0] * MINUTES for _ in range(3)]
-        # Rounds of the last two minutes may be on their way; see ``_rate``.
+        # Counts for the last two minutes may not have arrived yet; see ``_rate``.
         last_rates = dict.fromkeys(minutes[-2:], 0.0)
         async for name in self._lane.paced(list(self._services)):
             if not sees(name):
@@ -354,7 +355,11 @@ class LastHour(Listener):
     def _rate(
         self, calls: float, minute: int, rounds: list[Counted], now_ms: int
     ) -> float:
-        """Until all rounds of a minute have arrived, the last ones give its rate."""
+        """Return a minute's calls per second.
+
+        Until all of the minute's counts have arrived, estimate it from the latest
+        rounds.
+        """
         begin_ms = max(minute * MINUTE_MS, self._known_ms)
         end_ms = (minute + 1) * MINUTE_MS
         if rounds and end_ms > now_ms - COMPLETE_MS - max(map(_late_ms, rounds)):
@@ -378,7 +383,7 @@ def _late_ms(one: Counted) -> int:
 
 
 def _note_listed(version: _Version, minute: int, listed: int) -> None:
-    """Keep the changes of the last hour, and the last one before it."""
+    """Record a minute's count, keeping an hour of changes and the one before them."""
     before = [one for one in version.listed if one[0] < minute][-MINUTES:]
     is_change = listed != (before[-1][1] if before else 0)
     version.listed = (*before, (minute, listed)) if is_change else tuple(before)

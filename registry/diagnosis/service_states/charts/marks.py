@@ -44,16 +44,18 @@ def version_mark(version: str, at_ms: int) -> ChartMark:
 def policy_marks(
     catalog: Catalog, name: str, since_ms: int, author: Callable[[str], str]
 ) -> Iterator[ChartMark]:
-    """Yield the changes of a policy that people made, as far as they are kept."""
+    """Yield marks for the manual policy changes that the history still holds."""
     before = None
     for change in catalog.policies.history.entries.get(ServiceName(name), ()):
         if change.at_ms >= since_ms and not change.is_automatic:
             by = f" by {author(change.by)}" if change.by else ""
-            yield ChartMark(time_of(change.at_ms), "policy", _did(change, before) + by)
+            yield ChartMark(
+                time_of(change.at_ms), "policy", _change_text(change, before) + by
+            )
         before = change
 
 
-def _did(change: PolicyChange, before: PolicyChange | None) -> str:
+def _change_text(change: PolicyChange, before: PolicyChange | None) -> str:
     policy, release = change.policy, change.release
     if release is None or (before is not None and before.release == release):
         return "policy reset" if policy is None else "policy changed"
@@ -74,18 +76,19 @@ class _Outage(Struct, gc=False):
 
 
 class PastOutages(Listener):
-    """Remembers when services were down, as the catalog knows only the present outages.
+    """Remembers past outages, because the catalog stores only the current ones.
 
-    An outage that the catalog stores is noted with its entry, so also a short one is
-    kept. Only a verdict tells the others, and ``judge`` finds those.
+    An outage that the catalog stores is recorded when its log entry is applied, so even
+    a short one is kept. Other outages show only in a service's verdict, and ``judge``
+    finds them.
     """
 
     def __init__(self, catalog: Catalog, versions: Versions) -> None:
         self._catalog = catalog
         self._versions = versions
-        # Oldest first.
+        # Each service's outages, oldest first.
         self._outages: dict[str, list[_Outage]] = {}
-        # The services whose last outage goes on.
+        # The services whose latest outage has not ended.
         self.down: set[str] = set()
 
     def restored(self) -> None:
@@ -156,7 +159,7 @@ class PastOutages(Listener):
         return max([line.at_ms for line in last], default=0)
 
     def names(self) -> list[str]:
-        """Return the services that have had an outage; a copy."""
+        """Return a new list of the services that have had an outage."""
         return list(self._outages)
 
     def forget(self, name: str, before_ms: int) -> None:
@@ -166,7 +169,7 @@ class PastOutages(Listener):
             self._outages[name] = kept
 
     def marks(self, name: str, since_ms: int, now_ms: int) -> list[ChartMark]:
-        """Return the outages that lasted beyond ``since_ms``, also the present one."""
+        """Return marks for the outages since ``since_ms``, including a current one."""
         outages = list(self._outages.get(name, ()))
         verdict = verdict_of(self._catalog, self._versions, name, now_ms)
         if verdict.health is not HealthState.DOWN:
@@ -186,7 +189,7 @@ class PastOutages(Listener):
 
 
 def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
-    """A cheap test before the verdict, which may visit each instance."""
+    """A cheap test to run before the verdict, which may visit every instance."""
     setbacks = catalog.setbacks
     records = (
         catalog.outages.down,
@@ -198,6 +201,9 @@ def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
 
 
 def _next(outages: list[_Outage], problem: Problem) -> _Outage:
-    """A service that keeps crashing counts as down since its first crash."""
+    """Return a new outage that does not overlap the previous one.
+
+    It otherwise could: a service that keeps crashing is down since its first crash.
+    """
     last_ms = outages[-1].until_ms if outages else 0
     return _Outage(max(problem.since_ms, last_ms), problem.code)

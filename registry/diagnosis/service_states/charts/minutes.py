@@ -1,7 +1,8 @@
-"""The calls of one version in each minute of the last hour, in under 2 KiB. Pure.
+"""Stores a version's calls per minute for the last hour, in under 2 KiB. No I/O.
 
-Only the newest minute has a histogram of latencies; the others keep one percentile.
-All times are those of the log, so replicas that hear the same counts keep the same.
+Only the newest minute has a histogram of latencies; the others keep one percentile. All
+timestamps come from the log, so replicas that apply the same counts store the same
+values.
 """
 
 from array import array
@@ -13,9 +14,9 @@ from registry.routing.traffic.latencies import BUCKETS, percentile_ms, short
 from registry.state.catalog.commands import VersionCounts
 
 MINUTE_MS, MINUTES = 60_000, 60
-# Another replica's clock may be in the next minute already.
+# Spare slots, as another replica's clock may already be in the next minute.
 _SLOTS = MINUTES + 2
-# Where each column begins. A latency of 0 is unknown.
+# The offset of each column in the array. A latency of 0 means unknown.
 _CALLS, _ERRORS, _GIVEN_UP, _P95, _HISTOGRAM = range(0, 5 * _SLOTS, _SLOTS)
 _NO_LATENCIES = array("f", [0] * len(BUCKETS))
 _EMPTY = array("f", [0] * _HISTOGRAM) + _NO_LATENCIES
@@ -32,7 +33,10 @@ class Minute(NamedTuple):
 
 
 class Minutes(msgspec.Struct, gc=False):
-    """A ring of minutes, counted from the epoch. ``newest`` is the last with calls."""
+    """A ring buffer of minutes, numbered from the epoch.
+
+    ``newest`` is the latest minute with calls.
+    """
 
     newest: int = 0
     _values: array[float] = msgspec.field(default_factory=_EMPTY.__copy__)
@@ -76,7 +80,7 @@ class Minutes(msgspec.Struct, gc=False):
     def counts_from(self, minute: int) -> list[array[float]]:
         """Return the calls, errors and given-up calls of each minute up to the newest.
 
-        It is much faster than ``of`` for each of them.
+        This is much faster than calling ``of`` for each minute.
         """
         slot, count = minute % _SLOTS, max(0, self.newest - minute + 1)
         rings = (self._values[at : at + _SLOTS] for at in (_CALLS, _ERRORS, _GIVEN_UP))
