@@ -1,4 +1,4 @@
-"""The error that both engines raise, besides those of the client library."""
+"""The error that syncs and imports raise, besides those of the client library."""
 
 
 class UnusableSetting(Exception):

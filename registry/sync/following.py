@@ -40,18 +40,19 @@ class Follower:
         self._source = source
         self._target = target
         self._reconciler = Reconciler(source, target, self._log_change, ttl_s=ttl_s)
-        # ``Source.while_writing``; None unless this process has the lease.
+        # The task that runs ``Source.while_writing``, while this process has the lease.
         self._writing: asyncio.Task[None] | None = None
-        # True from the start of a report on, which may take the lease, until a refusal.
+        # True if this process may hold the lease: from the start of a report until the
+        # registry refuses one or fails.
         self._may_hold = False
         self._registry_error = "the registry was not asked yet"
         self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))
-        # What the log has said last.
+        # What was last logged, to avoid repeats.
         self._logged_role = ""
         self._logged_error = NOT_READ
         self._logged_remarks: set[str] = set()
         self._reported: object = None
-        # The changes of the present round.
+        # The number of changes in the current round.
         self._round_changes = 0
 
     def condition(self) -> Condition:
@@ -101,7 +102,7 @@ class Follower:
                 )
 
     async def _round(self, group: asyncio.TaskGroup) -> bool:
-        """Return False if this process cannot write now."""
+        """Report and reconcile once. Return False if this process cannot write now."""
         source, reconciler = self._source, self._reconciler
         try:
             if self._writing is None or time.monotonic() >= reconciler.report_due_s:

@@ -22,9 +22,9 @@ def is_in_container() -> bool:
 
 
 async def own_address(urls: Sequence[str]) -> str:
-    """Return this machine's address on the way to the registry; empty if unknown.
+    """Return this machine's source address towards the registry, or '' if unknown.
 
-    Beside a replica that way is loopback, so the default route counts then.
+    On a replica's own machine that is loopback, so the default route is used instead.
     """
     found = [one for one in await own_addresses(urls) if not is_loopback(one)]
     found = found or list(filter(None, map(Network().address_towards, _FAR_AWAY)))

@@ -3,8 +3,8 @@
 1. It writes only while the source has a complete, current list.
 2. New copies are written before old ones end, so that a move leaves no gap. But a
    former leader loses its tag first, so that there are never two.
-3. If the registry refuses a copy, those that it may have replaced stay, unless the
-   source finds it unhealthy.
+3. If the registry refuses a new copy, the old copies that it may have been meant to
+   replace stay, unless the source reports the new one as unhealthy.
 4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
    them again if that is not the expected one. So it notices a restore, a copy that was
    deregistered, and a write with an unknown outcome.
@@ -38,7 +38,7 @@ Result = Literal["added", "changed", "removed", "self_registered"]
 
 
 class Change(msgspec.Struct, frozen=True):
-    """What was done with one copy, or would be."""
+    """What was done with one copy or, in a dry run, would be done."""
 
     result: Result
     copy: Copy
@@ -47,7 +47,10 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class Reconciler:
-    """Belongs to one task. The methods raise RegistryError, and may be repeated."""
+    """Writes one source's copies.
+
+    Only one task may use it. Its methods raise RegistryError, and are safe to retry.
+    """
 
     def __init__(
         self,
@@ -80,7 +83,7 @@ class Reconciler:
         self.report_due_s = 0.0
 
     def problems(self) -> list[str]:
-        """Return what keeps something of the source off the list, or outdated."""
+        """Return why parts of the source are unlisted or outdated."""
         return [*self._registry_problems, *self._own_problems()]
 
     def _own_problems(self) -> list[str]:
@@ -133,7 +136,7 @@ class Reconciler:
             await self._source.reserved.look(self._target, self._source.name)
 
     async def retry_refused(self) -> None:
-        """Ask whether some refused copies would be taken now. This writes nothing."""
+        """Check whether refused copies would be accepted now. This writes nothing."""
         sendable = (w for w, r in self._refused.values() if r.code != BodyTooLarge.code)
         for batch in batches(list(islice(sendable, MAX_RETRIED))):
             remarks = await self._preview(batch)
@@ -172,7 +175,9 @@ class Reconciler:
         put = []
         for service_id, one in wanted.items():
             known = self.known.get(service_id)
-            if (known and self._is_right(known, one)) or service_id in self._refused:
+            if (
+                known and self._is_up_to_date(known, one)
+            ) or service_id in self._refused:
                 continue
             is_as_healthy = known and (known.trouble or "") == one.health_problem
             if is_as_healthy and listing.lacks_details(one.origin):
@@ -193,7 +198,8 @@ class Reconciler:
         for known in self._ended(wanted, listing):
             crashed = stored(listing.crash_of(known.origin))
             by_crash.setdefault(crashed, []).append(known)
-        # Crashes go last, since the last instance decides whether a service is down.
+        # Remove crashed instances last, since the end of the last instance decides
+        # whether a service counts as down.
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
@@ -201,24 +207,25 @@ class Reconciler:
         self._is_in_step = self.known is copies
 
     def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
-        """Return the copies that a listing tells of."""
+        """Return the known copies that a listing covers."""
         if listing.only is None:
             return self.known
         return {i: self.known[i] for i in listing.only if i in self.known}
 
-    def _is_right(self, known: Copy, wanted: WantedInstance) -> bool:
+    def _is_up_to_date(self, known: Copy, wanted: WantedInstance) -> bool:
         """True if the copy need not be written again."""
         is_same = known.digest == wanted.digest
-        # A dry run may be made on another machine, and is about the source alone.
+        # Ignore the machine in a dry run, which may run on another machine.
         if not is_same or self._is_dry_run or known.machine is msgspec.UNSET:
             return is_same
         if not wanted.machine:
             return not known.machine
-        # A copy keeps an address that the sync cannot find while its machine starts.
+        # Accept extra names: the sync may not find all addresses while its machine
+        # boots.
         return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
-        """If two copies have one id, the one that is listed already stays."""
+        """Index the wanted copies by id. On a clash, prefer the one already listed."""
         found: dict[str, WantedInstance] = {}
         self._duplicates = []
         for one in wanted:
@@ -237,7 +244,7 @@ class Reconciler:
     def _without_rivals(
         self, wanted: dict[str, WantedInstance], listing: SourceListing
     ) -> dict[str, WantedInstance]:
-        """Leave out what would take the id of a kept copy."""
+        """Leave out wanted copies that would take the id of a kept copy."""
         kept = {
             service_id
             for service_id, known in self._known_in(listing).items()
@@ -291,7 +298,8 @@ class Reconciler:
             remarks = await self._write((), [one.service_id for one in batch], crashed)
             refused = {one.service_id for one in remarks}
         for known in batch:
-            # The registry hides a copy that this token may not end, and reports it.
+            # Forget it even if refused: the registry hides a copy that this token may
+            # not remove, and reports it as a problem.
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
@@ -312,7 +320,7 @@ class Reconciler:
 
 
 def _traits(copy: Copy) -> set[object]:
-    """An edited definition shares at least one of these with its former copy."""
+    """Return a copy's traits. An edited definition shares one with its old copy."""
     origin = copy.origin
     return {
         copy.service_id,

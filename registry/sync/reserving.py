@@ -1,4 +1,4 @@
-"""Keeps the names that a source has given to its parts reserved in the registry."""
+"""Reserves service names in the registry for parts of a source, such as namespaces."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -10,7 +10,7 @@ from registry.wire.syncs import Copy
 
 
 class Reserved:
-    """The owners of names, as the registry has them. Only the reconciler changes it."""
+    """A cache of the registry's reserved names. Only the reconciler changes it."""
 
     def __init__(self) -> None:
         # The owner of each reserved name, such as a namespace.
@@ -19,7 +19,7 @@ class Reserved:
         self.copies: Collection[Copy] = ()
         self.problems: list[str] = []
         self._checksum: int | None = 0
-        # The names that were asked for since the last report.
+        # The names that we have tried to reserve since the last report.
         self._tried: set[str] = set()
 
     @property
@@ -30,7 +30,7 @@ class Reserved:
     async def follow(
         self, target: TargetRegistry, sync: str, checksum: int | None
     ) -> None:
-        """Take the checksum from a report's answer, and read what has changed."""
+        """Read the names again if the checksum in a report's response has changed."""
         if checksum != self._checksum:
             self.owners = await target.names(sync) if checksum else {}
             self._checksum = checksum
@@ -38,13 +38,13 @@ class Reserved:
 
     async def look(self, target: TargetRegistry, sync: str) -> None:
         """Read the names without a report, as a dry run must."""
-        with suppress(Refused):  # A replica of 0.3.0 has none.
+        with suppress(Refused):  # A replica of 0.3.0 has no reserved names.
             self.owners = await target.names(sync)
 
     async def reserve(
         self, target: TargetRegistry, sync: str, term: int, owners: Mapping[str, str]
     ) -> None:
-        """Reserve those that are not reserved yet. The next report reads the result."""
+        """Reserve the names that are still free. The next report reads the result."""
         missing = [item for item in owners.items() if item[0] not in self.owners]
         if not (missing and self.is_possible):
             self.problems = []

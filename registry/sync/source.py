@@ -24,20 +24,20 @@ class Source(ABC):
 
     # "kubernetes", "docker", "files" or "datacenter".
     kind: str
-    # The log names so many copies of one round, and so many problems.
+    # The most changes, and the most problems, that one round logs individually.
     max_logged = sys.maxsize
 
     def __init__(self, name: str) -> None:
         # The name of the sync. If it is empty, ``follow`` sets it once, before its
         # first call of ``changed``.
         self.name = name
-        # Differs between sources that got one name by mistake; empty: not known.
+        # Distinguishes two sources that got the same name by mistake. Empty if unknown.
         self.identity = ""
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ
         # Why a part of the current list is missing; ``listing`` keeps its copies.
         self.partial_error = ""
-        # Since when there has been one of the two errors.
+        # When the current ``error`` or ``partial_error`` began.
         self.failed_at_s = time.monotonic()
         self.reserved = Reserved()
         # Set by ``changed`` and ``failed``.
@@ -45,20 +45,20 @@ class Source(ABC):
 
     @abstractmethod
     async def follow(self) -> None:
-        """Read the source until cancelled; retry for ever when it fails."""
+        """Read the source until cancelled, and keep retrying when it fails."""
 
     @abstractmethod
     def listing(self) -> SourceListing:
         """Return the present list, without I/O. One call may follow many changes."""
 
     def partial_listing(self) -> SourceListing:
-        """Like ``listing``, but it may leave out what the last listing has told."""
+        """Like ``listing``, but it may leave out what has not changed since then."""
         return self.listing()
 
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return those of the copies that must lose the tag ``leader``, without it."""
+        """Return the copies that must lose the tag ``leader``, with it removed."""
         return []
 
     def report_fields(self) -> dict[str, object]:
@@ -66,11 +66,11 @@ class Source(ABC):
         return {}
 
     def recall(self, copies: Iterable[Copy]) -> None:
-        """Take the copies that the registry has, perhaps from an earlier process."""
+        """Receive the registry's copies, which an earlier process may have made."""
         return
 
     async def while_writing(self, target: TargetRegistry) -> None:
-        """Do further work of the one process that writes, until cancelled."""
+        """Do extra work while this process is the active writer, until cancelled."""
         return
 
     def changed(self) -> None:
@@ -89,7 +89,7 @@ class Source(ABC):
         return True
 
     def failed_in_part(self, cause: str) -> None:
-        """Say why a part cannot be read, while the rest is current; empty: all is."""
+        """Report that a part of the source is unreadable. '' clears that error."""
         self._note_failure()
         self.partial_error = cause
         self.changed()

@@ -1,4 +1,4 @@
-"""What a source wants listed. Pure."""
+"""The types in which a source describes the instances to list. Does no I/O."""
 
 import hashlib
 import re
@@ -28,9 +28,10 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     origin: str
     # The body of ``POST /register``.
     body: Mapping[str, object]
-    # Why it must not be called now; empty: it is healthy, or its checks decide.
+    # Why the instance must not be called now. Empty if it is healthy, or if its checks
+    # decide.
     health_problem: str
-    # Changes with each of the fields above.
+    # A hash that changes whenever one of the fields above does.
     digest: str
     # The names and addresses of the sync's machine, if the instance runs there.
     machine: tuple[str, ...] = ()
@@ -46,7 +47,7 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
         body: Mapping[str, object],
         health_problem: str = "",
     ) -> Self:
-        """``key`` is unique within the sync, and the same after a restart.
+        """Build an instance. ``key`` is unique in the sync, and survives restarts.
 
         Unless the body has a ``service_id``, the id is the key's first part and a hash.
         """
@@ -57,12 +58,12 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def has_leader_tag(self) -> bool:
-        """The body is not checked yet, so its tags may be anything."""
+        """True if it has the tag ``leader``. The body is not validated yet."""
         tags = self.body.get("tags")
         return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
 
     def on(self, *machine: str) -> Self:
-        """Return it as an instance on the sync's machine. Empty names are left out."""
+        """Return this instance with its machine's names added, except empty ones."""
         names = map(host_value, filter(None, (*machine, str(self.body["host"]))))
         return msgspec.structs.replace(self, machine=tuple(dict.fromkeys(names)))
 
@@ -87,14 +88,14 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
 
 
 def unique_name(readable: str, *parts: str) -> str:
-    """Return a valid id or name of a sync, which differs if the ``parts`` do."""
+    """Return a valid service id or sync name: ``readable`` plus a hash of ``parts``."""
     room = limits.MAX_SERVICE_ID_LENGTH - _DIGEST_CHARS - 1
     beginning = _NOT_IN_IDS.sub("-", readable).strip("-")[:room]
     return f"{beginning}-{digest_of(*map(visible, parts))}".lstrip("-")
 
 
 def stored(text: str) -> str:
-    """Return an origin as the registry keeps it. Different ones stay different."""
+    """Shorten an origin to the length that the registry stores, keeping it unique."""
     text, room = visible(text), limits.MAX_ORIGIN_LENGTH
     if len(text) <= room:
         return text
@@ -102,28 +103,29 @@ def stored(text: str) -> str:
 
 
 def digest_of(*parts: object) -> str:
-    """Return a short text that changes with the parts."""
+    """Return a short hash of the parts."""
     encoded = msgspec.json.encode(parts, order="sorted")
     return hashlib.sha256(encoded).hexdigest()[:_DIGEST_CHARS]
 
 
 @dataclass(frozen=True, slots=True)
 class SourceListing:
-    """All that a source has. Copies that are missing here end, unless it keeps them."""
+    """Everything a source has. Copies not in it are removed, unless ``keeps``."""
 
     wanted: Sequence[WantedInstance]
-    # What a person should mend, each with its place and cause.
+    # What an operator should fix, each with its place and cause.
     problems: Sequence[str] = ()
     # True for a ``stored`` origin whose state is unknown, such as a broken file.
     keeps: Callable[[str], bool] = lambda _origin: False
     # Remarks for the log, such as a field that has no effect.
     warnings: Sequence[str] = ()
-    # The part of the source, such as a namespace, for which to reserve each name.
+    # Maps each service name to the part of the source, such as a namespace, for which
+    # it is to be reserved.
     owners: Mapping[str, str] = field(default_factory=dict)
-    # How the program of a missing origin has crashed; empty: it has ended in order.
+    # Describes how a missing origin's program crashed, or returns '' for a clean stop.
     crash_of: Callable[[str], str] = lambda _origin: ""
-    # True for a wanted origin that lacks fields which its copy may have. That copy is
-    # replaced only if its health has changed.
+    # True for an origin whose wanted instance lacks fields that its existing copy may
+    # have. That copy is replaced only if its health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
-    # The only ids that this listing tells of; None: all. See ``partial_listing``.
+    # The ids that this listing covers, or None for all. See ``partial_listing``.
     only: Collection[str] | None = None

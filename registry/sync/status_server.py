@@ -1,7 +1,7 @@
 """`--listen`: the probes and metrics of one process of a sync.
 
-What concerns the sync as a whole is in the metrics of the replicas, which can still
-tell of it when its processes are gone.
+Metrics about the sync as a whole come from the replicas, which can still report them
+when the sync's processes are gone.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -17,7 +17,7 @@ from registry.telemetry.process_metrics import metric, metric_by
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
-    """The state of one process. An empty error means that the side works."""
+    """The state of one process. Each error is empty if that side works."""
 
     is_writer: bool
     source_error: str

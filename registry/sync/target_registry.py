@@ -1,4 +1,4 @@
-"""The requests of a sync to the registry. Each may be repeated."""
+"""The requests that a sync sends to the registry. Each is safe to retry."""
 
 import ssl
 from collections.abc import Iterator, Sequence
@@ -75,7 +75,7 @@ class TargetRegistry:
         remove: Sequence[str] = (),
         crashed: str = "",
     ) -> list[CopyRemark]:
-        """Make or replace some copies, or end some."""
+        """Create or replace the copies in ``put``, and end those in ``remove``."""
         self._step += 1
         body = {"term": term, "step": self._step, "remove": remove, "crashed": crashed}
         path, items = path_of("syncs", sync, "copies"), list(map(_item, put))
@@ -85,7 +85,7 @@ class TargetRegistry:
     async def preview(
         self, sync: str, identity: str, put: Sequence[WantedInstance]
     ) -> list[CopyRemark]:
-        """Return what ``write`` would answer."""
+        """Return what ``write`` would return, without writing."""
         path = path_of("syncs", sync, "preview")
         body = {"identity": identity, "put": list(map(_item, put))}
         return (await self._ask(CopyRemarks, "POST", path, body)).remarks

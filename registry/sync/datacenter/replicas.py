@@ -1,6 +1,7 @@
-"""Asks the replicas of the other datacenter, with its own token and authority.
+"""The HTTP client for the other datacenter's replicas, with its own token and CA.
 
-It shares nothing with the client of our registry, and reads none of its settings.
+It shares nothing with the client for our own registry, and reads none of that client's
+settings.
 """
 
 import ssl
@@ -32,7 +33,7 @@ from registry.wire.syncs import Export
 TOKEN_OPTION, CA_OPTION = "--from-token-file", "--from-ca-file"
 # With TLS a connection takes three round trips, perhaps around the world.
 CONNECT_S = 2.0
-# How long a replica may be silent. It answers after 5 s if nothing changes.
+# The read timeout. If nothing changes, a replica responds after 5 s.
 SILENCE_S = 7.0
 PAGE_S = 30.0
 _HEADERS = {"User-Agent": "registry-link", CALLER_HEADER: NO_CALLER}
@@ -45,7 +46,7 @@ _MAX_REASON_CHARS = 300
 
 
 class Unreadable(Exception):
-    """No replica has given a page. With ``is_final``, all have refused the request."""
+    """No replica returned a page. ``is_final`` means that all refused the request."""
 
     def __init__(self, why: str, *, is_final: bool = False) -> None:
         super().__init__(why)
@@ -53,7 +54,7 @@ class Unreadable(Exception):
 
 
 class Replicas:
-    """Stays with one replica for as long as that answers."""
+    """Fetches pages from one replica, and switches to the next when it fails."""
 
     def __init__(
         self,
@@ -62,7 +63,7 @@ class Replicas:
         token_file: str = "",
         ca_file: str = "",
     ) -> None:
-        """Read both files, to notice a mistake early. Raises UnusableSetting."""
+        """Read the token and CA files now, to fail early. Raises UnusableSetting."""
         schemes = {url.partition(":")[0].lower() for url in urls}
         if "http" in schemes and (ca_file or (token_file and "https" in schemes)):
             raise UnusableSetting(
@@ -81,7 +82,8 @@ class Replicas:
         self._session: aiohttp.ClientSession | None = None
         # Why each replica has failed, since the last page.
         self._reasons: dict[str, str] = {}
-        # What the token could discover when the last list began; empty: unknown.
+        # The services that the token could discover when the last list began. Empty if
+        # unknown.
         self._permitted: Sequence[str] = ()
 
     def denies(self, name: str) -> bool:
@@ -98,14 +100,15 @@ class Replicas:
         return "; ".join(said) or f"{self._urls[0]}: no complete list in time"
 
     async def page(self, cursor: str | None, *, waits: bool) -> Export:
-        """Ask each replica at most once. Raises Unreadable."""
+        """Fetch one page, trying each replica at most once. Raises Unreadable."""
         is_final = True
         for _ in range(len(self._urls)):
             url, wait = self._urls[0], "true" if waits and not self._reasons else None
             path = path_of("export", service=self._services, cursor=cursor, wait=wait)
             try:
                 page = await self._ask(url, path, Export)
-                if page.first and self._token_file:  # New rights begin a new list.
+                # A change of permissions starts a new list.
+                if page.first and self._token_file:
                     self._permitted = await self._ask_permitted(url)
             except Unreadable as error:
                 self._reasons[url] = visible(str(error))[:_MAX_REASON_CHARS]
@@ -130,7 +133,8 @@ class Replicas:
 
     async def _ask[T](self, url: str, path: str, kind: type[T]) -> T:
         if self._token_file:
-            with suppress(ValueError):  # While the file is being replaced.
+            # Keep the old token while the file is being replaced.
+            with suppress(ValueError):
                 self._token = header_from(self._token_file, TOKEN_OPTION)
         self._session = self._session or aiohttp.ClientSession(
             connector=Connector(ssl=self._tls, keepalive_timeout=IDLE_S),

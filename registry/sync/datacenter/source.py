@@ -1,17 +1,19 @@
 """Keeps the list of another datacenter's instances.
 
-1. Pages count only once one is complete, so half a list removes nothing.
+1. Pages are applied only when one is marked complete, so half a list removes nothing.
 2. A failure counts only after ``MAX_WAIT_S``, which outlasts an election at the source.
 3. The first report waits for the first list, or for its failure. Otherwise each restart
    would look like a lost source, and move the failovers to another link.
 4. A source that was founded again or restored lacks instances that still run. So copies
    from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
-   cluster, by which a new process finds them, too; it begins the time again. These
-   copies may as well be dead, so meanwhile the link reports the last order.
-5. A copy loses the tag of an election unless the source has its leader at that address,
-   even if the copy stays. A tag that was set by hand gives way to an elected leader.
-6. If the token loses a service that has copies, they end. That is a problem until the
-   right returns or the process ends, since callers here may still need the service.
+   cluster, so a restarted process also recognizes them, and restarts the grace period.
+   These copies may be dead, so meanwhile the link reports the lowest failover priority.
+5. An elected copy loses its tag ``leader`` unless the source has its leader at that
+   address, even if the copy itself stays. A tag that was set by hand is removed only if
+   the service has an elected leader.
+6. If the token loses the permission for a service, its copies are removed. That is
+   reported as a problem until the permission returns or the process ends, since callers
+   here may still need the service.
 """
 
 import asyncio
@@ -42,10 +44,10 @@ from registry.sync.source_listing import (
 )
 from registry.wire.syncs import Copy, Export, ExportedInstance
 
-# How long there may be no page, of which a replica holds each back for up to 5 s, and
-# how long none may be complete.
+# The source counts as lost after MAX_WAIT_S without a page, or INCOMPLETE_S without a
+# complete one. A replica holds a page back for up to 5 s if nothing changes.
 MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
-# How long all replicas may fail at the start.
+# The shorter timeout at startup, while all replicas fail.
 FIRST_MAX_WAIT_S = 5.0
 # The pauses after a complete page, and after all replicas have failed.
 GATHER_S, RETRY_S = 0.05, 0.5
@@ -83,24 +85,27 @@ class DatacenterSource(Source):
         self._grace_s = grace_s
         self._now_s = now_s
         self._cursor: str | None = None
-        # The addresses of the pages since the last complete one.
+        # The addresses received since the last complete page, which are not applied
+        # yet.
         self._pending: dict[Key, list[ExportedInstance]] = {}
         self._is_new_list = False
         self._rewinds = 0
-        # The list: each copy with its address, and the ids at each address.
+        # The current list: each copy by id, with its address; and the ids at each
+        # address.
         self._wanted: dict[str, tuple[Key, WantedInstance]] = {}
         self._ids: dict[Key, list[str]] = {}
-        # The ids that have changed since the last listing; None: any may have.
+        # The ids that have changed since the last listing, or None if any may have.
         self._touched: set[str] | None = None
         self._mark = self._source_name = ""
-        # The patterns of --service that the token lacks, and the services of rule 6.
+        # The patterns of --service that the token may not discover, and the services
+        # that it has lost (rule 6).
         self._denied: list[str] = []
         self._revoked: set[str] = set()
         self._problems: list[str] = []
         self._warnings: list[str] = []
-        # When the copies from a former cluster end; None: there are none.
+        # When the copies from a former cluster are removed, or None if there are none.
         self._grace_ends_s: float | None = None
-        # True if the last listing has kept some of them.
+        # True if the last listing kept copies from a former cluster.
         self._keeps = False
         # The times of the last page, and of the last complete one.
         self._page_at_s = self._complete_at_s = now_s()
@@ -167,7 +172,7 @@ class DatacenterSource(Source):
         touched = set()
         for key in pending:
             for service_id in self._ids.pop(key, ()):
-                # It may have moved to an address that an earlier page has shown.
+                # The instance may have moved to an address from an earlier page.
                 if self._wanted.get(service_id, (None,))[0] == key:
                     del self._wanted[service_id]
                     touched.add(service_id)
@@ -180,7 +185,7 @@ class DatacenterSource(Source):
         if self._touched is not None:
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
-                self._touched = None  # A standby takes no listing.
+                self._touched = None  # Bound the set: a standby never takes a listing.
         self._complete_at_s = self._now_s()
         self.name = link_name(self._datacenter)
         if has_changed:
@@ -239,7 +244,8 @@ class DatacenterSource(Source):
         )
 
     def listing(self) -> SourceListing:
-        # An earlier process may have written copies with a wider token.
+        # An earlier process may have written copies with a token that had more
+        # permissions.
         self._note_revoked(plain_name(one.service_name) for one in self.reserved.copies)
         self._problems = self._token_problems()
         kept = self._kept()
@@ -284,7 +290,10 @@ class DatacenterSource(Source):
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """See rule 5. A partial listing has all copies at each of its addresses."""
+        """Return the copies that must lose the tag ``leader``; see rule 5.
+
+        A partial listing includes all copies at each of its addresses.
+        """
         tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
         addresses = {(one.service_name, one.host, one.port) for one in tagged}
         electing = {one.service_name for one in tagged if _is_elected(one)}
@@ -296,7 +305,11 @@ class DatacenterSource(Source):
         ]
 
     def report_fields(self) -> dict[str, object]:
-        """The registry counts the age on, since a standby's own says nothing of it."""
+        """Return the link's fields for the report.
+
+        The age is fixed at the moment of the loss, and the registry adds the time
+        since. A standby's own clock would say nothing about the age of the copies.
+        """
         return {
             "failover": self._failover,
             "order": limits.MAX_LINK_ORDER if self._keeps else self._order,
@@ -313,7 +326,7 @@ def _as_follower(copy: Copy, written: dict[str, Any]) -> WantedInstance:
     more = dict(written)
     body = dict(more.pop("registration"))
     body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
-    # It keeps the mark of its cluster, and differs from all that the source has.
+    # The digest keeps its cluster's mark, but differs from every digest of the source.
     digest = copy.digest[:_MARK_CHARS]
     if HELD_BACK_MARK in copy.digest:
         digest += HELD_BACK_MARK

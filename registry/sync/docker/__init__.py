@@ -2,5 +2,5 @@
 
 ``engine`` speaks docker's API, ``answers`` reads its JSON, ``labels`` reads what a
 container asks for, ``places`` and ``sharing`` find where it can be called, ``runs``
-tells how it has ended, and ``source`` follows the engine's events.
+works out how it has ended, and ``source`` follows the engine's events.
 """

@@ -1,8 +1,9 @@
-"""What the engine answers, and how that is read. Pure.
+"""The types of the engine's responses, and their lenient decoding. Does no I/O.
 
 Docker's API requires no field, and engines differ in what they send as null or leave
-out. So one rule holds for all fields: one that is missing, null or of another type is
-empty. Where "not told" must differ from "there is none", the empty value is None.
+out. So one rule holds for all fields: a field that is missing, null or of another type
+gets its empty value. Where "not reported" must differ from "there is none", the empty
+value is None.
 """
 
 from datetime import UTC, datetime
@@ -63,7 +64,7 @@ class _Result(_Answer):
 
 class _Health(_Answer):
     status: str = ""
-    # The last checks, also of earlier runs.
+    # The latest health checks, including those of earlier runs.
     log: list[_Result] = []
 
 
@@ -74,7 +75,7 @@ class _State(_Answer):
     exit_code: int = 0
     oom_killed: bool = msgspec.field(name="OOMKilled", default=False)
     health: _Health = msgspec.field(default_factory=_Health)
-    # Only Podman's own API has it. Any signal from `podman kill` sets it, too.
+    # Only Podman's own API has this field. Any signal from `podman kill` sets it, too.
     stopped_by_user: bool = False
 
 
@@ -92,7 +93,7 @@ class _HostConfig(_Answer):
 
 
 class Container(_Answer):
-    """The answer to `docker inspect`."""
+    """The response to `docker inspect`."""
 
     id: str = ""
     name: str = ""
@@ -123,13 +124,16 @@ class Event(_Answer):
 
 
 def decode[T](text: bytes, kind: type[T]) -> T:
-    """Raise msgspec.DecodeError unless it is JSON, and a list or object as expected."""
+    """Decode leniently.
+
+    Raises msgspec.DecodeError for bad JSON or a wrong outer type.
+    """
     outer = list if get_origin(kind) is list else dict
     return cast(T, _read(msgspec.json.decode(text, type=outer), kind))
 
 
 def _read(value: object, kind: Any) -> Any:
-    """Return None if nothing of the value fits the type."""
+    """Convert as much of a value as fits the type. Return None if nothing does."""
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError:

@@ -1,8 +1,8 @@
 """The part of docker's API that a sync reads.
 
 Requests use the engine's own version of the API, since old engines refuse new versions
-and new engines refuse old ones. Podman serves the same API; this file evens out where
-it differs, except for the ends of containers.
+and new engines refuse old ones. Podman serves the same API; this file hides its
+differences, except in how containers end (see ``runs``).
 """
 
 import asyncio
@@ -39,7 +39,7 @@ TIMEOUT_S = 10.0
 MAX_BODY_BYTES = 64 * 1024**2
 # An event has all labels of its container.
 MAX_EVENT_BYTES = 2 * 1024**2
-# Podman keeps its events for days, so only these are read.
+# Podman keeps its events for days, so read only this far back.
 PODMAN_PAST_S = 3_600.0
 _SHOWN_BYTES = 200
 _OF_RUNS = ("start", "kill", "die", "oom", "stop", "restart")
@@ -54,7 +54,7 @@ class EngineFailed(Exception):
 
 
 class Refused(EngineFailed):
-    """The answer was 4xx."""
+    """The engine responded with a 4xx status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class Address:
 
 
 def _tls(environment: Mapping[str, str]) -> ssl.SSLContext | None:
-    verifies = environment.get("DOCKER_TLS_VERIFY")  # For docker, even "0" is yes.
+    verifies = environment.get("DOCKER_TLS_VERIFY")  # For docker, even "0" means true.
     if not verifies and not environment.get("DOCKER_TLS"):
         return None
     named = environment.get("DOCKER_CERT_PATH") or environment.get("DOCKER_CONFIG")
@@ -120,7 +120,7 @@ def _tls(environment: Mapping[str, str]) -> ssl.SSLContext | None:
 
 
 class Engine:
-    """The methods raise EngineFailed."""
+    """A client for one engine. Its methods raise EngineFailed."""
 
     def __init__(self, session: aiohttp.ClientSession, address: Address) -> None:
         self._session = session
@@ -165,7 +165,7 @@ class Engine:
         return found
 
     async def ids_at_podman(self) -> set[str]:
-        """Like ``running``, but with less work for Podman."""
+        """Return the ids that ``running`` would list, through Podman's cheaper API."""
         query = _filters(status=("running", "paused"))
         found = await self._read(list[Summary], "/libpod/containers/json", **query)
         return {one.id for one in found}
@@ -188,19 +188,19 @@ class Engine:
                 own = await self._inspect(f"/libpod/containers/{container_id}/json")
                 if own is None:
                     return None
-                # A stop may have begun between the two answers.
+                # A stop may have begun between the two responses.
                 if own.is_alive == found.is_alive:
                     state.stopped_by_user = own.state.stopped_by_user
         return found
 
     async def past_events(self, since_s: float, until_s: float) -> list[Event]:
-        """Return the events of starts and ends, perhaps from a longer time.
+        """Return past start and stop events, possibly also from before ``since_s``.
 
         Docker remembers only its last 256 events.
         """
         query = {"since": "1", "until": f"{until_s:.6f}"}
         if self.is_podman:
-            # With an "until" that has passed, Podman stops before it has sent them all.
+            # If "until" is in the past, Podman stops before it has sent all events.
             since_s = max(since_s, until_s - PODMAN_PAST_S)
             query = {"since": f"{since_s:.6f}", "stream": "false"}
         query |= _filters(type=("container",), event=_OF_RUNS)
@@ -212,7 +212,8 @@ class Engine:
     async def events(self, since_s: float) -> AsyncIterator[aiohttp.StreamReader]:
         """Subscribe to the events; ``next_event`` reads them.
 
-        The engine answers before it has subscribed. ``since_s`` closes that gap.
+        The engine sends the response headers before it has subscribed. ``since_s``
+        closes that gap.
         """
         query = _filters(type=("container", "network"), event=_OF_RUNS + _OTHERS)
         async with self._get("/events", since=f"{since_s:.6f}", **query) as answer:

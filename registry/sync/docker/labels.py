@@ -1,4 +1,4 @@
-"""Reads the labels of a container: ``service-registry.[GROUP.]FIELD``. Pure.
+"""Parses a container's labels, ``service-registry.[GROUP.]FIELD``. Does no I/O.
 
 Each group is one service. The fields are named like the options of `registry register`.
 """
@@ -25,15 +25,15 @@ PREFIX = "service-registry."
 HOST_RULE = "a name or an IP address that callers can reach, without a port"
 # `docker compose run` gives its container all labels of the service.
 _ONE_OFF = "com.docker.compose.oneoff"
-# A prefix is taken for a mistyped one up to about one wrong letter.
+# A prefix with up to about one wrong letter counts as a typo of ours.
 _MIN_SIMILARITY = 0.92
 
 
 @dataclass(frozen=True, slots=True)
 class LabelledService:
-    """What one group of labels asks for. An empty text was not given."""
+    """The service that one group of labels defines. Fields not given are empty."""
 
-    # What its labels begin with.
+    # The common prefix of the group's labels.
     prefix: str
     name: str
     # The port inside the container, such as "80/tcp".
@@ -69,7 +69,7 @@ def _kind(text: str) -> str | None:
     return text.lower() if text.lower() in CHECK_KINDS else None
 
 
-# How each field is read (None: it is wrong), and what it must be.
+# For each field: its parser, which returns None if invalid, and the rule to show then.
 _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("name", "network", "health-endpoint", *LABEL_NAMES), (str, "")),
     "port": (_port, "one port inside the container, such as 80 or 53/udp"),
@@ -101,7 +101,10 @@ def _is_our_prefix(word: str) -> bool:
 
 
 def services_of(labels: Mapping[str, str]) -> list[LabelledService]:
-    """Raise ValueError for any wrong label: it may have been meant as the address."""
+    """Return the services that a container's labels define.
+
+    Raises ValueError for any wrong label, as it may have been meant to set the address.
+    """
     groups: dict[str, dict[str, Any]] = {}
     for label in sorted(filter(_is_ours, labels)):
         if not label.startswith(PREFIX):
@@ -116,10 +119,11 @@ def services_of(labels: Mapping[str, str]) -> list[LabelledService]:
         if field is None:
             raise ValueError(f"the label {label!r} is unknown; {_hint(prefix, word)}")
         read, rule = _FIELDS[field]
-        # An empty value is the only way to take back a label of the image.
+        # An empty value is the only way to unset a label inherited from the image.
         value = read(text) if text else None
         if text and value is None:
-            shown = "" if re.search("[@?]", text) else f"={text!r}"  # A URL's secrets.
+            # Hide a URL, which may contain secrets.
+            shown = "" if re.search("[@?]", text) else f"={text!r}"
             raise ValueError(f"the label {label}{shown} must be {rule}")
         if groups.setdefault(prefix, {}).setdefault(field, value) != value:
             raise ValueError(f"the label {prefix}{field} is given in two spellings")

@@ -1,4 +1,4 @@
-"""Where a container can be called. In doubt, it asks the user and does not guess."""
+"""Finds the address to list for a container. If in doubt, it reports an error."""
 
 import socket
 from collections.abc import Callable, Collection, Sequence
@@ -11,7 +11,7 @@ from registry.sync.docker.labels import LabelledService
 
 
 class MachineUnknown(ValueError):
-    """The place depends on the machine's address, which is not known."""
+    """The container's address depends on the machine's address, which is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +37,10 @@ def machine_of(
     own: Sequence[str],
     has: Callable[[str], bool],
 ) -> Machine:
-    """``own`` are the addresses of this process on its ways to the registry.
+    """Work out the address of the engine's machine.
 
-    ``has`` tells if this process can listen on an address.
+    ``own`` holds this process's source addresses on its routes to the registry. ``has``
+    returns True if this process can listen on an address.
     """
     if info.name != socket.gethostname() or "Docker Desktop" in info.operating_system:
         return Machine(doubt="the sync runs in a container or on another machine")
@@ -50,7 +51,7 @@ def machine_of(
         for one in running
         for attached in (one.network_settings.networks or {}).values()
     ]
-    # These rules also find a sync in a container that has the machine's name.
+    # These checks also detect a sync in a container that has the machine's host name.
     gateways = {one.gateway for one in networks if one.gateway}
     if gateways and not any(map(has, gateways)):
         return Machine(doubt="the sync has another network than the engine")

@@ -1,4 +1,4 @@
-"""Tells a crash from an orderly end. Pure. These are docker's events:
+"""Distinguishes a crash from an orderly stop. Does no I/O. Docker's events are:
 
     a crash                         die; before it "oom" if memory ran out
     stop, restart, compose down     kill (the stop signal), perhaps kill 9, die, stop
@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 
 from registry.sync.docker.answers import Container, Event
 
-# The numbers of Linux, whatever system the sync runs on.
+# Linux's signal numbers, whatever system the sync itself runs on.
 INT, KILL, TERM = "2", "9", "15"
 _SIGNALS = {
     "HUP": "1", "INT": INT, "QUIT": "3", "ABRT": "6", "KILL": KILL, "USR1": "10",
@@ -40,7 +40,7 @@ class Run:
     signals: dict[str, float] = field(default_factory=dict)
     actions: set[str] = field(default_factory=set)
     exit_code: str = "0"
-    # None until it is inspected after its end.
+    # Whether the container was removed. None until it is inspected after its end.
     is_removed: bool | None = None
 
     def after(self, event: Event) -> Run:
@@ -61,7 +61,7 @@ class Run:
             self.exit_code = details.get("exitCode") or self.exit_code
 
     def inspected(self, found: Container | None) -> None:
-        """Note the answer to an inspection."""
+        """Record the result of an inspection."""
         if found is None:
             self.is_removed = True
             return
@@ -83,7 +83,7 @@ class Run:
 
     @property
     def crash(self) -> str:
-        """How it has crashed; empty if it runs, or has ended in order."""
+        """A description of the crash, or '' if it still runs or stopped cleanly."""
         if self.exit_code == "0" or self._is_stopped:
             return ""
         if KILL in self.signals:
@@ -106,20 +106,23 @@ class Run:
 
 @dataclass(slots=True)
 class PodmanRun(Run):
-    """Adds the event "stop", which Podman leaves out."""
+    """A run under Podman. It infers the event "stop", which Podman never sends."""
 
-    # Until an inspection says otherwise, a removal does not prove `rm -f`.
+    # Assume --rm until an inspection says otherwise: a removal then does not prove `rm
+    # -f`.
     removes_itself: bool = True
 
     def _note(self, action: str, details: dict[str, str]) -> None:
         Run._note(self, action, details)
         if action == "restart" and self.has_ended:
-            self.is_removed = False  # By its policy; the next run starts at once.
+            # Its restart policy starts the next run at once, so it is not removed.
+            self.is_removed = False
         elif action == "restart":
             self.signals[self.stop_signal] = self.last_event_ns / 1e9
 
     def inspected(self, found: Container | None) -> None:
-        # Only the first answer after the end counts: an operator may clean up later.
+        # Only the first inspection after the end counts: an operator may clean up
+        # later.
         if self.is_removed is not None:
             return
         if found is None:

@@ -1,15 +1,15 @@
-"""Containers that share the network of another one, as all in a pod of Podman do.
+"""Handles containers that share another container's network, as in a Podman pod.
 
 A container joins the network that its owner has at that moment. When the owner ends,
 the engine unplugs that network, and gives the owner's next run a new one. The container
-runs on in the old one, and no field says so; only the times of the starts show it.
+keeps running in the old network. No field shows that; only the start times do.
 """
 
 from collections.abc import Awaitable, Callable
 
 from registry.sync.docker.answers import NEVER, Container
 
-# An owner may itself share a network. Docker allows circles among ended containers.
+# An owner may itself share a network, and docker allows cycles among ended containers.
 MAX_OWNERS = 8
 
 
@@ -18,7 +18,10 @@ async def join_owner(
     inspect: Callable[[str], Awaitable[Container | None]],
     machine_name: str,
 ) -> str:
-    """Give a container its owner's addresses. Return why it is unplugged, if it is."""
+    """Copy the network owner's addresses to a container.
+
+    Return why the container has lost that network, or '' if it has not.
+    """
     owner, joined = container, []
     for _ in range(MAX_OWNERS):
         mode, _colon, owner_id = owner.host_config.network_mode.partition(":")

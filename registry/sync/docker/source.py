@@ -45,10 +45,10 @@ POLL_S = 1.0
 MAX_INSPECTIONS_AT_ONCE = 8
 # How often a failed inspection is repeated. After that, the next round tries again.
 MAX_RETRIES = 2
-# A container that outlives its stop time-out by so long has ignored a `docker kill`.
+# A container that outlives its stop timeout by this long has ignored a `docker kill`.
 SURVIVED_S = 120.0
 _DEFAULT_STOP_TIMEOUT_S = 10
-# So many ends are remembered, as the registry may be away when they happen.
+# How many ended runs are remembered, as the registry may be unreachable when they end.
 MAX_ENDED_RUNS = 1_000
 _HEALTH_PROBLEMS = {
     "paused": "the container is paused",
@@ -74,13 +74,15 @@ class DockerSource(Source):
         retry_s: float = RETRY_S,
         poll_s: float = POLL_S,
     ) -> None:
-        # The name waits for the identity, so that the first report has both.
+        # Leave the name empty until the identity is known, so the first report has
+        # both.
         super().__init__("")
         self._given_name, self._given_host, self._network = name, host, network
         self._address, self._urls = address, urls
         self._round_s, self._retry_s, self._poll_s = round_s, retry_s, poll_s
         self._machine = Machine(host)
-        # Unlike the above, it is no address to list, so a likely one is enough.
+        # Only identifies the machine and is never listed, so a likely address is
+        # enough.
         self._machine_address = host
         self._engine_name = ""
         self._round_began_s = 0.0
@@ -89,17 +91,19 @@ class DockerSource(Source):
         self._list_problems: list[str] = []
         # The addresses of the copies that the registry has, by their ids.
         self._recalled: dict[str, tuple[str, int]] = {}
-        # The following are by the ids of containers; each round drops the ended ones.
+        # The following dicts are keyed by container id. Each round drops ended
+        # containers.
         self._containers: dict[str, Container] = {}
         # Why the last inspection failed.
         self._unread: dict[str, str] = {}
         # The labels in the list or in an event, in case an inspection has none.
         self._labels: dict[str, dict[str, str]] = {}
-        # The ids or names of the containers whose network it shares.
+        # For each container, the ids or names of the containers whose network it
+        # shares.
         self._owners: dict[str, set[str]] = {}
-        # Why it has lost that network; empty if it has not.
+        # Why a container has lost its shared network, or '' if it has not.
         self._unplugged: dict[str, str] = {}
-        # The last addresses that this process has found, by the prefixes of services.
+        # For each container, the last address found for each service, by label prefix.
         self._placed: dict[str, dict[str, tuple[str, int]]] = {}
         self._outdated: set[str] = set()
         self._inspecting: set[str] = set()
@@ -154,7 +158,7 @@ class DockerSource(Source):
             polling.cancel()
 
     def _ours_in(self, running: Sequence[Summary]) -> set[str]:
-        """If the list does not tell a container's labels, its inspection will."""
+        """Return the ids of our containers, and of any listed without labels."""
         ours, self._list_problems = set(), []
         for one in running:
             if one.labels is not None and not asks_for_sync(one.labels):
@@ -172,13 +176,17 @@ class DockerSource(Source):
         readable = f"docker-{info.name}"
         identity = unique_name(readable, info.name, info.id)
         if identity != self.identity and (await engine.info()).id != info.id:
-            # An id that changes with each answer identifies nothing.
+            # Some engines return a new id each time. Leave such an id out.
             identity = unique_name(readable, info.name)
         self.identity, self._engine_name = identity, info.name
         self.name = self.name or self._given_name or identity
 
     async def _find_machine(self, info: Info, running: Sequence[Summary]) -> None:
-        """An address stays while the machine has it, even if a name lookup fails."""
+        """Find the machine's address.
+
+        A known address is kept while the machine still has it, even if a name lookup
+        fails.
+        """
         host = self._machine.host
         if not self._given_host and not (host and Network().has(host)):
             own = await own_addresses(self._urls)
@@ -207,7 +215,7 @@ class DockerSource(Source):
                     self._refresh(engine, group, sharing)
 
     def _note(self, event: Event) -> bool:
-        """Return False if the event is not about one of our containers."""
+        """Record an event. Return False if it is not about one of our containers."""
         container_id, attributes = event.actor.id, event.actor.attributes
         if container_id and asks_for_sync(attributes):
             self._labels.setdefault(container_id, attributes)
@@ -218,7 +226,7 @@ class DockerSource(Source):
         return True
 
     def _drop_if_ended(self, event: Event) -> None:
-        """An end counts at once, as the inspection waits for the engine's clean-up."""
+        """Drop an ended container at once: inspecting it waits for engine cleanup."""
         container_id = event.actor.id
         known, run = self._containers.get(container_id), self._runs[container_id]
         has_restarted = known is not None and _started_s(known) > _time_s(event)
@@ -246,13 +254,13 @@ class DockerSource(Source):
                 runs = {one: self._runs[one] for one in self._containers}
                 for one in runs.keys() - await engine.ids_at_podman() if runs else ():
                     found = await engine.inspect(one)
-                    # Leave other ends to the events, which may tell a crash.
+                    # Leave other ends to the events, which can reveal a crash.
                     if found and found.state.status == "stopping":
                         runs[one].inspected(found)
                         self._refresh(engine, group, one)
 
     async def _inspect(self, engine: Engine, container_id: str) -> None:
-        """Each container has its own task, so one that hangs delays no other."""
+        """Inspect one container, in its own task so that a hang delays no other."""
         retries = MAX_RETRIES
         while container_id in self._outdated:
             try:
@@ -271,7 +279,7 @@ class DockerSource(Source):
                     await asyncio.sleep(self._retry_s)
                 continue
             if container_id in self._outdated:
-                continue  # The answer may be older than the event.
+                continue  # The response may be older than the event.
             self._unread.pop(container_id, None)
             if found and not found.config.labels:
                 found.config.labels = self._labels.get(container_id, {})
@@ -290,7 +298,7 @@ class DockerSource(Source):
     async def _inspect_owner(
         self, engine: Engine, container_id: str, owner: str
     ) -> Container | None:
-        # Noted first, so that an event of the owner outdates this very answer.
+        # Record the owner first, so that an event about it during this call is noticed.
         self._owners.setdefault(container_id, set()).add(owner)
         return await engine.inspect(owner)
 
@@ -338,12 +346,13 @@ class DockerSource(Source):
                     if not (unplugged and last):
                         cause = unplugged or error
                         problems.append(f"{origin}, service {one.name}: {cause}")
-                        # If it never had an address, an option may be wrong.
+                        # Keep its copy if it never had an address, as an option of the
+                        # sync may be wrong.
                         is_unknown = not placed or _is_unknown(container, error)
                         if is_unknown and not health_problem:
                             kept.add(container.id)
                         continue
-                    # Its copy stays, unhealthy: a removal would hide the outage.
+                    # Keep the copy, as unhealthy: a removal would hide the outage.
                     host, port = last
                 placed[one.prefix] = host, port
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
@@ -367,7 +376,7 @@ class DockerSource(Source):
     def _is_stopping(self, container: Container) -> bool:
         config, since_s = container.config, _started_s(container)
         timeout_s = config.stop_timeout or _DEFAULT_STOP_TIMEOUT_S
-        if timeout_s > 0:  # With -1, docker waits for ever.
+        if timeout_s > 0:  # With -1, docker waits forever.
             since_s = max(since_s, self._round_began_s - timeout_s - SURVIVED_S)
         run = self._runs[container.id]
         if run.has_ended and run.is_undecided:
@@ -377,19 +386,23 @@ class DockerSource(Source):
 
 
 def _mark(container_id: str) -> str:
-    """A new container with an old name is another origin, and keeps no old copy."""
+    """Return the container id for an origin.
+
+    With it, a new container that reuses a name is another origin, and keeps no old
+    copy.
+    """
     return f"({container_id[:12]})"
 
 
 def _is_unknown(container: Container, error: ValueError) -> bool:
-    """True if a container without a place may still be at its former one."""
+    """True if a container with no known address may still be at its former one."""
     settings = container.network_settings
-    is_untold = settings.ports is None or settings.networks is None
-    return is_untold or isinstance(error, MachineUnknown)
+    is_unreported = settings.ports is None or settings.networks is None
+    return is_unreported or isinstance(error, MachineUnknown)
 
 
 def _keep_health(found: Container, former: Container | None, is_podman: bool) -> None:
-    """A run starts only once.
+    """Keep a running container from falling back to the health "starting".
 
     When docker restarts with live-restore, it calls each container "starting" until the
     next health check. The log of checks may survive that. Podman's log proves nothing,

@@ -1,4 +1,4 @@
-"""Checks the body of ``POST /register`` in a file with the server's parser. Pure.
+"""Validates a file's ``POST /register`` body with the server's parser. No I/O.
 
 The server must accept what older versions accepted, so it only warns of a check that it
 cannot make, and ignores unknown fields. In a file both are mistakes.
@@ -30,7 +30,8 @@ _IN_CHECK = Names(
     other_words(checks.ROWS) | dict.fromkeys(_TARGETS, "kind"),
 )
 _IN_CHECKS = Names(check_list.SCHEMA["items"]["properties"])
-# The server's warnings after which all of a body counts. Any other one is a mistake.
+# The server's warnings that do not mean that a part of the body was ignored. Any other
+# warning is a mistake.
 _HARMLESS = re.compile(r"check was read as .*\}$|weight 0 means|\S+ was changed to its")
 _FIELD_IN_WARNING = re.compile(
     r"(?:checks\S* does not count(?::|, as) (?=checks))?(\S+) (.*)"
@@ -87,7 +88,7 @@ def _named_check(sent: object, path: str, machine: object, warn: Warn) -> object
         warn(f"{path}remove_after_seconds {STAYS}")
     host = check.get("host")
     if host and isinstance(host, str) and (is_loopback(host) or is_wildcard(host)):
-        check["host"] = machine  # A replica would probe its own machine.
+        check["host"] = machine  # On loopback, a replica would probe its own machine.
     return check
 
 

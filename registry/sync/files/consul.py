@@ -1,6 +1,6 @@
-"""Translates the definitions of Consul's agent into bodies of ``POST /register``. Pure.
+"""Translates Consul agent definitions into bodies of ``POST /register``. No I/O.
 
-The parsers of our Consul API do the reading. Everything here raises InvalidField.
+It reuses the parsers of our Consul API. Everything here raises InvalidField.
 """
 
 import re
@@ -20,7 +20,7 @@ from registry.support.parsing.spelling import Names
 from registry.sync.files.bodies import NO_HOST, STAYS, Body
 from registry.sync.files.formats import letters
 
-# How the names of the agent's settings begin.
+# Prefixes of the names of the Consul agent's settings.
 _SETTINGS = """
     acl addresses advertise altdomain audit auto bind bootstrap cache cafile capath cert
     checkoutput checkupdate client cloud config connect data default disable discard
@@ -43,14 +43,17 @@ _HCL_WORD = re.compile(
 
 
 def is_setting(key: str, value: object) -> bool:
-    """True for a setting of the agent. `"database": {"port": 1}` is none."""
+    """True for a setting of the agent. A block with a port is not a setting."""
     items = value if isinstance(value, list) else [value]
     has_port = any(isinstance(item, dict) and "port" in item for item in items)
     return bool(_SETTING.match(letters(key))) and not has_port
 
 
 def defines_something(document: object) -> bool:
-    """False for what else people keep in HCL: settings, policies, config entries."""
+    """True if a document defines a service or check.
+
+    People also keep agent settings, ACL policies and config entries in HCL.
+    """
     if not isinstance(document, dict):
         return True
     fields = {letters(key): value for key, value in document.items()}
@@ -64,7 +67,7 @@ def defines_something(document: object) -> bool:
 
 
 def _is_block(value: object) -> bool:
-    """False for the rule of a policy: `service "web" { policy = "write" }`."""
+    """True for a definition, but not for `service "web" { policy = "write" }`."""
     items = value if isinstance(value, list) else [value]
     objects = [item for item in items if isinstance(item, dict)]
     inner = [one for item in objects for one in item.values() if isinstance(one, dict)]
@@ -74,7 +77,7 @@ def _is_block(value: object) -> bool:
 
 
 def blocks_in_hcl(text: str) -> set[str]:
-    """Return which of "service" and "check" stand at the top level of broken HCL."""
+    """Return which of "service" and "check" appear at the top level of broken HCL."""
     found: set[str] = set()
     depth = 0
     for word in _HCL_WORD.finditer(text):
@@ -91,7 +94,7 @@ def id_of(service: Body) -> str:
 
 
 def owner_of(check: Body) -> str:
-    """Return the id of a top-level check's service; empty: all of the machine."""
+    """Return the id of a top-level check's service, or '' for a machine-wide check."""
     return str(Document(check).get("ServiceID") or "")
 
 
@@ -114,7 +117,8 @@ def service(definition: Body, machine: str, warn: Warn) -> RegistrationRequest:
     if (weights := rest.child("Weights")).peek("Warning") not in (None, 1):
         weights.changed("Warning", "is not stored")
     inner, found = checks.definitions(sent), []
-    inner.sort(key=lambda one: one is sent.child("Check"))  # In a file it counts last.
+    # In a file, `check` is numbered after `checks`.
+    inner.sort(key=lambda one: one is sent.child("Check"))
     for number, one in enumerate(inner, 1):
         default_id = checks.ID_PREFIX + read.consul_id + f":{number}" * (len(inner) > 1)
         found.append(_check(one, default_id, machine or read.request.host))
@@ -122,7 +126,7 @@ def service(definition: Body, machine: str, warn: Warn) -> RegistrationRequest:
 
 
 def top_level_check(definition: Body, machine: str, warn: Warn) -> NamedCheck:
-    """Read a check that stands beside the services."""
+    """Read a check that is defined outside any service."""
     sent = Document(definition, warn=warn)
     services.checked_service(sent)
     return _check(sent, checks.own_id(sent), machine)
@@ -140,7 +144,7 @@ def body_of(request: RegistrationRequest, more: Sequence[NamedCheck]) -> Body:
 
 
 def _refuse_unknown(sent: Document) -> None:
-    """Like Consul, and unlike our API, which only refuses what resembles a field."""
+    """Refuse any unknown field, as Consul does. Our API refuses only likely typos."""
     for key in sent.keys_beside(_KNOWN)[:1]:
         likely = _NAMES.nearest(key)
         advice = f": did you mean {likely}?" if likely else ""
@@ -160,7 +164,7 @@ def _check(sent: Document, default_id: str, machine: str) -> NamedCheck:
     check_id = sent.text(key, limits.MAX_CHECK_ID_LENGTH) or default_id
     try:
         check = checks.translated(sent, check_id, Address(machine, 0))
-    except InvalidField as error:  # The API would suggest a TTL.
+    except InvalidField as error:  # Reword: the API suggests a TTL, which files lack.
         detail = error.detail.replace("use TTL, ", "use ")
         detail = detail.replace("TTL must be > 0, or give", "HTTP is missing: give")
         raise InvalidField(detail, field=error.field) from None

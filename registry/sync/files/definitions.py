@@ -1,8 +1,9 @@
-"""Finds the definitions in files, and makes one list of them. Pure.
+"""Finds the service definitions in files, and merges them into one list. No I/O.
 
-A file counts as a whole or not at all. Files are independent, with one exception: a
-top-level check of Consul counts for services in other files of its folder. Those files
-are unknown while that check is, as their services would look healthy without it.
+A file is applied as a whole or not at all. Files are independent, with one exception: a
+top-level Consul check applies to services in other files of its folder. While that
+check cannot be read, those files count as unknown too, as their services would look
+healthy without it.
 """
 
 from collections import defaultdict
@@ -47,7 +48,7 @@ def origin_of(name: str) -> str:
 
 
 class _Broken(Exception):
-    """The text names the file, the line and the cause."""
+    """A file is invalid. The message names the file, the line and the cause."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -90,12 +91,13 @@ class File:
         self.bodies: list[_Definition] = []
         self.consul_services: list[_Definition] = []
         self.consul_checks: list[_Definition] = []
-        # Why its definitions are not known.
+        # Why the file's definitions are unknown, or '' if they are known.
         self.problem = ""
         self.may_hide_checks = False
         # A warning about the whole file.
         self._remark = ""
-        # It is probably none of ours. But if it has copies, they stay.
+        # True if the file is probably not meant for us. Any copies that it has still
+        # stay.
         self._is_skipped = False
         self._cached: tuple[object, DefinedServices] = (None, DefinedServices())
 
@@ -200,7 +202,7 @@ class File:
             yield _Definition(self.name, text, at, item)
 
     def found(self, sync: str, machine: str, checks: _Checks) -> DefinedServices:
-        """Return what it defines, given the top-level checks of its folder."""
+        """Return what the file defines, given the top-level checks of its folder."""
         if (basis := (sync, machine, checks)) != self._cached[0]:
             try:
                 found = self._translate(sync, machine, checks)
@@ -218,7 +220,8 @@ class File:
         def add(definition: _Definition, body: Body, *key: str) -> None:
             host = canonical_host(body["host"])
             new = WantedInstance.of(sync, (*key, host), origin, body)
-            # Only our own definitions have `host`. The source adds the machine's names.
+            # A definition without `host` is on this machine, whose names the source
+            # adds later. Only our own format has `host`.
             new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
                 cause = (
@@ -240,7 +243,7 @@ class File:
         return DefinedServices([*wanted.values()], [], [*bounded(warnings)], unknown)
 
 
-# By the id of their service. Those of the machine have the empty id.
+# Top-level checks by the id of their service. Machine-wide checks have the id "".
 _Checks = dict[str, list[_Definition]]
 
 

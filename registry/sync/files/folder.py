@@ -1,16 +1,20 @@
 """Reads the files of a folder once they are complete. Everything here may block.
 
-It polls, as that also works for swapped links, new mounts and network file systems.
-The copies of an unknown file stay as they are.
+It polls, as that also works for swapped symlinks, new mounts and network file systems.
+A file is *unknown* if its content cannot be trusted now. Its copies then stay as they
+are.
 
-1. Changes count together, when the folder has been still for SETTLE_S. If it is not
-   still within MAX_WAIT_S, only the files that keep changing are unknown.
+1. Changes are applied together, once the folder has been unchanged for SETTLE_S. If
+   that does not happen within MAX_WAIT_S, only the files that keep changing are
+   unknown.
 2. A file that is empty, broken, unreadable or open for writing is unknown. For the
-   first MAX_WAIT_S with an open file no copy ends, as services may be moving into it.
+   first MAX_WAIT_S that a file is open, no copy is removed, as services may be moving
+   into it.
 3. A folder that is missing or has no definition file is an error.
 4. A file that disappears is unknown, as a deploy may bring it back. It counts as
    deleted after MISSING_S in which no file has arrived, or else after MAX_MISSING_S. A
-   process may start during a deploy, so at first this also holds for unseen files.
+   process may start during a deploy, so at first this also holds for files it has never
+   seen.
 """
 
 import math
@@ -43,7 +47,7 @@ MAX_FILE_BYTES = 2 << 20
 _OPEN = "is open for writing; it is read when the program has closed it"
 _CHANGING = "keeps changing; it is read when that ends"
 _MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come back"
-# Stands for the files that this process has not seen.
+# A placeholder name for all files that this process has never seen.
 _UNSEEN = ""
 
 
@@ -51,21 +55,25 @@ _UNSEEN = ""
 class _Entry:
     stamp: Stamp
     since_s: float
-    # The name that its copies may still have, if it was renamed while it was broken.
+    # The file's previous name, which its copies still have if it was renamed while
+    # broken.
     former_name: str
-    # True if this or the last readable version of the file had any.
+    # True if this version of the file, or the last readable one, had definitions.
     had_definitions: bool = False
     file: File | None = None
 
 
 class _Missing(NamedTuple):
     since_s: float
-    # It held top-level checks of Consul, or may have.
+    # True if the file held top-level Consul checks, or may have.
     had_checks: bool
 
 
 class Folder:
-    """Belongs to one thread. ``is_followed`` is false if only one listing counts."""
+    """Reads one folder. Not thread-safe.
+
+    ``is_followed`` is False if the folder is listed only once.
+    """
 
     def __init__(
         self,
@@ -79,16 +87,17 @@ class Folder:
         self._path, self._sync, self._host, self._now = path, sync, host, now
         self._writers = Writers()
         self._entries: dict[str, _Entry] = {}
-        # Rule 1. While the folder is still, the second time is infinite.
+        # For rule 1: the time of the last change, and when the changes began. The
+        # latter is infinite while the folder is unchanged.
         self._changed_s = self._unrest_began_s = now()
-        # Rule 2.
+        # For rule 2: since when each file has been open for writing, or changing.
         self._open_since_s: dict[str, float] = {}
-        # Rule 4.
+        # For rule 4: the files that have disappeared, and when a file last arrived.
         self._missing: dict[str, _Missing] = {}
         self._arrived_s = -math.inf
-        # The files of the last listing by their former names, with ``had_checks``.
+        # Maps the former name of each file in the last listing to ``had_checks``.
         self._listed: dict[str, bool] = {_UNSEEN: False} if is_followed else {}
-        # The last listing, and what it was made of.
+        # The last listing, and the inputs from which it was built.
         self._listing = SourceListing(())
         self._basis: object = None
 
@@ -96,7 +105,7 @@ class Folder:
         self._writers.close()
 
     def look(self) -> SourceListing | None:
-        """Return None until the folder has settled. Raises Unusable.
+        """Return the listing, or None until the folder has settled. Raises Unusable.
 
         It returns the same object as long as nothing changes.
         """
@@ -104,7 +113,7 @@ class Folder:
             scan = self._scan()
         except Unusable:
             self._note({})
-            # Their time begins again when the folder is back.
+            # Restart the timers of missing files when the folder is back.
             self._listed |= {n: one.had_checks for n, one in self._missing.items()}
             self._missing, self._basis = {}, None
             if self._is_settling():
@@ -183,7 +192,7 @@ class Folder:
         renamed = self._listed.keys() - read.keys()
         named_missing = sorted(missing.keys() - {_UNSEEN})
         unknown = set(map(origin_of, {*found.unknown, *renamed, *named_missing}))
-        # What cannot be read may be a folder.
+        # An unreadable entry may be a folder, so keep the copies below it, too.
         below = tuple(f"{origin}/" for origin in unknown)
         present = set(map(origin_of, read))
 

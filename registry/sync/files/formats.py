@@ -1,7 +1,7 @@
-"""Reads each format as the values of JSON, and finds the line of a field. Pure.
+"""Parses JSON, YAML, TOML and HCL into JSON values, and finds a field's line.
 
 The parsers of JSON and TOML keep no positions. So to find a line, the text is parsed
-once more with the position of each key appended to that key.
+once more with the position of each key appended to that key. Does no I/O.
 """
 
 import datetime
@@ -17,7 +17,7 @@ import yaml
 from registry.support.parsing.text_files import decode, is_json, parse_json, parse_toml
 
 MAX_DEPTH = 32
-# The size of a YAML file with its aliases written out.
+# The maximum size of a YAML file after its aliases are expanded.
 MAX_EXPANDED_CHARS = 8 << 20
 
 # Keys and indexes that lead to a value. The first is the index of the document.
@@ -49,7 +49,7 @@ _SURROGATE = re.compile("[\ud800-\udfff]")
 _NO_BREAK_SPACE = re.compile(r"(^ *-?|:)\xa0", re.MULTILINE)
 _YAML_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
-# A value takes about this much in JSON, besides its characters.
+# The approximate overhead of one value in JSON, besides its own characters.
 _VALUE_CHARS = 8
 
 
@@ -90,11 +90,12 @@ class Text:
             return []
         if bare := _BARE.get(self._format):
             return self._parse(bare.sub(_quote, self._text))
-        # A block at the end has the same value, whether or not an editor ends the line.
+        # Always end with a newline, so that a final block scalar has the same value
+        # whether or not the editor added one.
         return self._parse(self._text.removesuffix("\n") + "\n", as_typed=True)
 
     def line(self, place: Place) -> int:
-        """Return the line of a value; if it is missing, that of the object around."""
+        """Return the line of a value or, if it is missing, of the enclosing object."""
         value: object = self._marked
         position = 0
         for step in place:
@@ -132,7 +133,7 @@ class Text:
         return []
 
     def _with_line(self, message: str) -> str:
-        """Add the line where the parsers of JSON and TOML leave it out."""
+        """Add the line number to the JSON and TOML errors that lack one."""
         position = None
         if message.endswith("(at end of document)"):
             position = len(self._text.rstrip())
@@ -147,7 +148,7 @@ class Text:
 
 
 def format_of(name: str, text: str) -> str:
-    """Return the ending of a file, or "json" for JSON in a .hcl file."""
+    """Return a file's extension, or "json" for JSON in a .hcl file."""
     ending = name.rpartition(".")[2].lower()
     return "json" if ending == "hcl" and _JSON_IN_HCL.match(text) else ending
 
@@ -155,11 +156,12 @@ def format_of(name: str, text: str) -> str:
 def _shaped(
     value: object, lists: tuple[str, ...], key: str = "", depth: int = 0
 ) -> object:
-    """Let the key decide between an object and a list of one object, at any depth.
+    """Wrap or unwrap single objects, at any depth: only keys in ``lists`` hold lists.
 
-    A block of HCL stands for both. In JSON, too, Consul takes such a list as an object.
+    An HCL block can mean an object or a list of one object. Consul also accepts such a
+    list as an object in JSON.
     """
-    if depth > MAX_DEPTH:  # ``_plain`` refuses it.
+    if depth > MAX_DEPTH:  # Stop here: ``_plain`` refuses values this deep.
         return value
     if isinstance(value, list):
         if not (key and len(value) == 1 and isinstance(value[0], dict)):
@@ -180,7 +182,7 @@ def place_of(path: str) -> Place:
 
 
 def letters(key: str | int) -> str:
-    """Return what all spellings of a key have in common."""
+    """Normalize a key, so that all its spellings compare equal."""
     return str(key).strip().lower().replace("_", "").replace("-", "")
 
 
@@ -252,7 +254,7 @@ class _Yaml:
         self._events: Iterator[Any] = (
             _json_events(text) if self._is_json else yaml.parse(text, loader)
         )
-        # Each value with its size.
+        # Maps each anchor to its value and its expanded size.
         self._anchors: dict[str, tuple[object, int]] = {}
         self._size_chars = 0
 
@@ -306,7 +308,7 @@ class _Yaml:
         return value
 
     def _unquoted(self, text: str) -> object:
-        # In YAML, 12e3 may be the hash of a commit.
+        # Accept exponents only in JSON: in YAML, 12e3 may be a commit hash.
         is_number = self._is_json and _WITH_EXPONENT.fullmatch(text)
         if is_number and abs(float(text)) < 2**63:
             return float(text)
@@ -366,7 +368,7 @@ class _Unquoted(str):
 
 
 def _as_number(value: object) -> object:
-    """Return a number only if it is shown as it was written, unlike 1.10 or 007."""
+    """Convert a scalar to a number if it prints back the same, unlike 1.10 or 007."""
     if isinstance(value, _Unquoted) and (found := _NUMBER.fullmatch(value)):
         number = float(value) if found[1] else int(value)
         return number if str(number) == value else value

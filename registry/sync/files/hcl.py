@@ -1,4 +1,4 @@
-"""Reads HCL 1, the language of Consul's agent, as the values of JSON. Pure.
+"""Parses HCL 1, the language of Consul's agent, into JSON values. Does no I/O.
 
 Lark does the parsing. The libraries for HCL do not fit: python-hcl2 reads Terraform's
 HCL 2, which has no commas or quoted keys in blocks and evaluates `${…}`, and pyhcl gets
@@ -15,7 +15,7 @@ from typing import Any, cast
 
 from lark import Lark, Token, Transformer, UnexpectedCharacters, UnexpectedToken
 
-# Names, values and signs in one file. So many take a few seconds.
+# The most lexer tokens in one file. Parsing that many takes a few seconds.
 MAX_TOKENS = 200_000
 
 # `${…}` stays text. It may hold quotes, and braces up to three deep.
@@ -40,7 +40,7 @@ _ESCAPE = re.compile(
 )
 _DEEPER = {"LBRACE": 1, "LSQB": 1, "RBRACE": -1, "RSQB": -1}
 _PLACEHOLDER = "a placeholder that was not replaced"
-# By what stands where the parser stops.
+# Error messages, chosen by the text at which the parser stopped.
 _MISTAKES = {
     re.compile(at): what
     for at, what in (
@@ -107,7 +107,10 @@ class _Values(Transformer[Token, Any]):
 def parse(
     text: str, *, max_depth: int, marks: bool = False, as_typed: bool = False
 ) -> object:
-    """Raises ValueError with line and cause. ``marks`` adds @position to each key."""
+    """Parse HCL. Raises ValueError with the line and the cause.
+
+    ``marks`` appends @position to each key.
+    """
     parser = _parser(marks, as_typed).parse_interactive(text)
     opened: list[Token] = []
     token, labels = None, 0
@@ -181,7 +184,11 @@ def _unescaped(found: re.Match[bytes]) -> bytes:
 
 
 def _heredoc(token: str) -> str:
-    """After `<<-`, all lines lose the indentation of the last one, if they have it."""
+    """Return a heredoc's text.
+
+    With `<<-`, the last line's indentation is removed from all lines, if they all have
+    it.
+    """
     first, _, rest = token.partition("\n")
     text = rest.removesuffix(first.lstrip("<-"))
     if not first.startswith("<<-"):
@@ -199,7 +206,7 @@ def _mistake_at(text: str, position: int, expected: set[str]) -> str:
 
 
 def _unexpected(expected: set[str]) -> str:
-    """It quotes nothing, as the file may hold secrets."""
+    """Describe a syntax error without quoting the file, which may hold secrets."""
     if "NUMBER" in expected:
         return 'expected a value; a text needs quotes (")'
     if "EQUAL" in expected or "LBRACE" in expected:

@@ -11,7 +11,7 @@ from registry.support.wording.visible import visible
 ENDINGS = (".json", ".hcl", ".yaml", ".yml", ".toml")
 MAX_ENTRIES = 10_000
 MAX_TOTAL_BYTES = 16 << 20
-# How many files a warning names.
+# The most files that a warning names.
 MAX_NAMED = 8
 
 _HIDDEN_OR_BACKUP = re.compile(
@@ -24,11 +24,11 @@ _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 
 
 class Unusable(Exception):
-    """The folder gives no list. The text says why, and what to do."""
+    """The folder cannot be listed. The message says why, and what to do."""
 
 
 class Stamp(NamedTuple):
-    """Differs after each change of a file."""
+    """A fingerprint that changes with each change of a file."""
 
     inode: int = 0
     size_bytes: int = 0
@@ -39,7 +39,7 @@ class Stamp(NamedTuple):
 
     @property
     def version(self) -> tuple[int, int, int]:
-        """Stays the same when the file is renamed."""
+        """The part of the stamp that stays the same when the file is renamed."""
         return self.inode, self.size_bytes, self.modified_ns
 
     @classmethod
@@ -55,7 +55,10 @@ class Stamp(NamedTuple):
 
 
 class Scan:
-    """One look at a folder; ``on_folder`` gets each folder's path. Raises Unusable."""
+    """One scan of a folder tree. Raises Unusable.
+
+    ``on_folder`` is called with each folder's path.
+    """
 
     def __init__(
         self,
@@ -65,11 +68,12 @@ class Scan:
     ) -> None:
         self._path, self._max_file_bytes = path, max_file_bytes
         self._on_folder, self._entries = on_folder, 0
-        # By relative path.
+        # The stamp of each file, by relative path.
         self.stamps: dict[str, Stamp] = {}
-        # The files with other endings.
+        # The files with other extensions.
         self.ignored: list[str] = []
-        # The folders that have at most hidden files and backups, and no placeholder.
+        # The folders that hold nothing but hidden files and backups, and no
+        # placeholder.
         self.empty: set[str] = set()
         try:
             self._walk("", (os.stat(path),))
@@ -122,5 +126,5 @@ def warnings_of(ignored: list[str]) -> list[str]:
 
 
 def cannot_be_read(error: OSError) -> str:
-    """Say why, to follow the name of a file."""
+    """Return the reason for a read error, worded to follow a file name."""
     return f"cannot be read: {error.strerror}"

@@ -1,4 +1,4 @@
-"""Follows a folder from a thread, so that a hanging file system stops no renewal."""
+"""Follows a folder in a thread, so that a hung file system cannot block renewals."""
 
 import asyncio
 import os
@@ -18,12 +18,12 @@ from registry.sync.source_listing import SourceListing, unique_name
 
 LOOK_EACH_S = 0.1
 LOOK_DEADLINE_S = 30.0
-# A large folder is looked at less often, so that it takes this share of a core at rest.
+# A large folder is scanned less often, to use only this share of a core when idle.
 IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
 ADDRESS_EACH_S = 30.0
 
-# None: the folder has not settled.
+# The result of a scan. None means that the folder has not settled yet.
 _Result = SourceListing | Exception | None
 
 
@@ -46,13 +46,15 @@ class FileSource(Source):
         is_dry_run: bool = False,
         deadline_s: float = LOOK_DEADLINE_S,
     ) -> None:
-        # Links are not resolved: a deployment may point `current` at another release.
+        # Symlinks are not resolved: a deployment may point `current` at another
+        # release.
         self._path = path = os.path.abspath(folder)
         machine, in_container = socket.gethostname(), is_in_container()
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
-        # The identity has only what the rightful successor of this process shares: a
-        # new container has the same arguments, and the next run of a pipeline nothing.
+        # The identity may contain only what this process's legitimate successor also
+        # has. A new container has the same arguments; the next run of a CI pipeline
+        # shares nothing.
         if not once:
             place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
@@ -63,7 +65,7 @@ class FileSource(Source):
                 " or remove these copies: set --name in a pipeline or a container"
             )
         self._host = host
-        # A pipeline's machine runs none of the services.
+        # The machine of a CI pipeline runs none of the services.
         self._host_name = "" if once or in_container else machine
         self._urls = () if once or host else urls
         self._address = host
@@ -96,7 +98,7 @@ class FileSource(Source):
                 self.changed()
 
     def _place(self, listing: SourceListing) -> None:
-        """Take a list, and give this machine's names to the instances on it."""
+        """Store a listing, and add this machine's names to its local instances."""
         names = (self._address, self._host_name)
         own = set(map(host_value, filter(None, names)))
         wanted = [
@@ -115,7 +117,7 @@ class FileSource(Source):
             with suppress(RuntimeError):  # The loop has ended.
                 loop.call_soon_threadsafe(results.put_nowait, result)
 
-        # Not in an executor: the process would wait for a hanging thread at its end.
+        # Not in an executor, because the process would wait for a hung thread on exit.
         threading.Thread(target=self._watch, args=(notify, stop), daemon=True).start()
         last: _Result = None
         try:
@@ -155,7 +157,8 @@ class FileSource(Source):
                 except Exception as error:
                     notify(error)
                 cost_s = time.thread_time() - began_s
-                # The cheaper of the last two looks has usually parsed nothing.
+                # Use the cheaper of the last two scans, which has usually parsed
+                # nothing.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s

@@ -1,4 +1,4 @@
-"""Tells whether a program has a file open for writing. Only Linux can say that.
+"""Detects whether a program has a file open for writing. Works only on Linux.
 
 The kernel refuses a read lease on such a file. That answer is exact, but only the owner
 of the file and root may ask. Other users learn from inotify that a file was modified
@@ -25,14 +25,14 @@ _REMOTE = (0x6969, 0xFF534D42, 0xFE534D42)
 
 
 class Writers:
-    """Belongs to one thread."""
+    """Detects files that are open for writing. Not thread-safe."""
 
     def __init__(self) -> None:
         self._libc = ctypes.CDLL(None)
         self._events = -1
         if sys.platform == "linux":
             self._events = self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        # Pairs of a folder's watch and a file's name.
+        # The files with unfinished writes, as (watch descriptor, file name).
         self._unclosed: set[tuple[int, bytes]] = set()
 
     def close(self) -> None:
@@ -40,7 +40,10 @@ class Writers:
             os.close(self._events)
 
     def watch(self, folder: str) -> int:
-        """Notice writes in a folder from now on; return its number. Call it often."""
+        """Watch a folder for writes, and return its watch descriptor.
+
+        Call this often, as it also reads the queued events.
+        """
         if self._events < 0:
             return -1
         with suppress(BlockingIOError):
@@ -49,10 +52,14 @@ class Writers:
         return int(self._libc.inotify_add_watch(self._events, path, _WATCHED))
 
     def has_writer(self, path: str, descriptor: int) -> bool:
-        """``descriptor`` is the same file, opened for reading. False if in doubt."""
+        """True if a program has the file open for writing. False if in doubt.
+
+        ``descriptor`` is the same file, opened for reading.
+        """
         if sys.platform == "linux" and not self._is_remote(descriptor):
             try:
-                # A writer that comes now causes a signal; SIGIO would end the process.
+                # A writer that opens the file now triggers a signal, and the default,
+                # SIGIO, would end the process.
                 fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
@@ -70,7 +77,8 @@ class Writers:
         return (self.watch(folder), os.fsencode(name)) in self._unclosed
 
     def _is_remote(self, descriptor: int) -> bool:
-        statfs = (ctypes.c_ulong * 32)()  # Its first field is the type.
+        # The first field of struct statfs is the type.
+        statfs = (ctypes.c_ulong * 32)()
         self._libc.fstatfs(descriptor, statfs)
         return statfs[0] in _REMOTE
 

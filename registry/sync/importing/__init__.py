@@ -8,6 +8,6 @@ adapter           what the loop needs from a source; `earlier`, `eureka` and
 mirror, moving    the rules for copies: marked ones, and the earlier registry's
 transitions       the states of an instance, and what changes them
 losses            why an accepted copy is missing here
-target_warnings   groups the warnings in this registry's answers
+target_warnings   groups the warnings in this registry's responses
 exports           `--both-ways`
 """

@@ -13,15 +13,16 @@ from typing import Any, Protocol
 
 from registry.client import Refused
 
-# For each side.
+# The most instances that each side may list.
 MAX_INSTANCES = 100_000
-# The time-out of the first request, so that a wrong address is reported soon.
+# The timeout of the first request. It is short, so a wrong address is reported soon.
 FIRST_ANSWER_S = 3.0
 ANSWER_S = 10.0
-# At the source: few, as it still serves its platform.
+# Few requests go to the source at once, as it still serves production traffic.
 CONCURRENT_QUESTIONS = 8
 CONCURRENT_REQUESTS = 32
-# How long a side may be silent, or an instance be missing at the source.
+# How long a side may be unreachable, or an instance be missing at the source, before
+# the import gives up on it.
 MAX_WAIT_S = 600.0
 NOT_FOUND = 404
 
@@ -34,15 +35,16 @@ class Registrant[D]:
     """One instance, as one side lists it."""
 
     key: Key
-    # The service and its address. Before schema 9, this registry lists only one of the
-    # records that have it in common.
+    # The service name, host and port. Before schema 9, this registry lists only one of
+    # the records that share them.
     address: Key = ()
     name: str
     service_id: str
     host: str
-    # The earlier registry's is not checked before it is copied.
+    # Any type, as the earlier registry's port is not validated before it is copied.
     port: object
-    # All that is copied, in the source's terms. A change rewrites a marked copy.
+    # Everything that is copied, in the source's format. If it changes, a marked copy is
+    # written again.
     details: D
     # Changes when the instance registers again, as after a restart of the source.
     stamp: str = ""
@@ -52,7 +54,7 @@ class Registrant[D]:
     lease_s: float = 0.0
     # The time of the last heartbeat, if the API shows it.
     heartbeat: int = 0
-    # True for a copy that has a report from its service.
+    # True for a copy to which its own service has sent a report.
     is_claimed: bool = False
     # True if an election at the source has given it the tag ``leader``.
     is_elected: bool = False
@@ -64,7 +66,7 @@ class Registrant[D]:
 
 
 def shared_places(records: Iterable[Registrant[Any]]) -> set[Key]:
-    """Return the places that have several services. Port 0 is no place."""
+    """Return the host:port pairs that several services use, ignoring port 0."""
     names: dict[Key, str] = {}
     return {
         one.place
@@ -78,9 +80,10 @@ class InstanceList[D]:
     """All instances of one side."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
-    # Other things in the list that a restart of the source would change or remove.
+    # Other values in the list that a restart of the source would change or remove. They
+    # help to detect a restart.
     witnesses: list[str] = field(default_factory=list)
-    # What is there but cannot be copied, in a sentence each.
+    # One message for each thing that the source has but that cannot be copied.
     gaps: list[str] = field(default_factory=list)
 
     def add(self, records: Iterable[Registrant[D]]) -> None:
@@ -102,22 +105,22 @@ class ImportEvent:
 
 Report = Callable[[list[ImportEvent]], None]
 Warn = Callable[[str], None]
-# Returns seconds.
+# Returns the current time in seconds.
 Clock = Callable[[], float]
 
 
 class SourceAdapter[D](Protocol):
     """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
-    # True if a record's stamp shows a restart of the source. Otherwise only a second
-    # list shows that there was none, so the loop reads that list at once.
+    # True if a record's stamp reveals a restart of the source. Otherwise only a second
+    # list can rule out a restart, so the loop reads one at once.
     has_stamps: bool = True
-    # True: the loop gives up when this registry has failed for MAX_WAIT_S. False: it
-    # never does, and it applies new lists even while renewals fail.
+    # If True, the loop gives up when this registry has failed for MAX_WAIT_S. If False,
+    # it never does, and it applies new lists even while renewals fail.
     gives_up_here: bool = True
-    # True if SIGTERM ends the loop as ctrl-C does, and not at once.
+    # True if SIGTERM stops the loop gracefully, as Ctrl-C does, instead of at once.
     handles_sigterm: bool = True
-    # The error after MAX_WAIT_S without an answer from the source.
+    # The error message after MAX_WAIT_S without a response from the source.
     silence: str = f"the source has not answered for {MAX_WAIT_S / 60:.0f} minutes"
     # Why the source does not list all instances, and what the user can do.
     why_hidden: str = (
@@ -127,14 +130,17 @@ class SourceAdapter[D](Protocol):
     leads_here: bool = False
 
     async def read_source(self) -> InstanceList[D]:
-        """Return all that the source lists. An error is never an empty list."""
+        """Return all instances of the source.
+
+        On failure, raise; never return nothing.
+        """
 
     async def read_here(self) -> InstanceList[D]:
         """Return what this registry lists, if the copies are compared with it."""
         return InstanceList()
 
     async def count_hidden(self) -> int:
-        """Return how many instances the source admits to have beyond its last list."""
+        """Return how many instances the source counts but left out of its last list."""
         return 0
 
     def advice(self, status: int) -> str:
@@ -143,7 +149,7 @@ class SourceAdapter[D](Protocol):
 
 
 class MarkingAdapter[D](SourceAdapter[D], Protocol):
-    """For an API that both sides speak, so that one class reads and writes both."""
+    """An adapter for an API that both sides speak, so it can read and write both."""
 
     # True if this registry can hold all instances at one address, as of `read_here`.
     separates: bool
@@ -158,7 +164,7 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
         """False for a copy that an import from another source has made."""
 
     async def find(self, record: Registrant[D]) -> Registrant[D] | None:
-        """Return what stands for an instance here now, bypassing all caches."""
+        """Return this registry's current record of an instance, bypassing caches."""
 
     async def write(self, record: Registrant[D], copy: Registrant[D] | None) -> int:
         """Make or replace the copy of a record; return the copy's ``heartbeat``."""
@@ -167,12 +173,13 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
         """Renew the lease of a copy; return its new ``heartbeat``."""
 
     async def remove(self, copy: Registrant[D]) -> None:
-        """End a copy."""
+        """Deregister a copy."""
 
     async def release(self, record: Registrant[D], *, is_listed: bool) -> str:
         """Remove what the import added to an instance that has moved; return a note.
 
-        ``record`` was copied last. ``is_listed``: the source still has the instance.
+        ``record`` is the version that was copied last. ``is_listed`` is True if the
+        source still has the instance.
         """
 
     def has_leader_tag(self, record: Registrant[D]) -> bool:

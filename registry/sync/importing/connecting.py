@@ -1,4 +1,4 @@
-"""Finds out what kind the source of `registry import` is, and builds the run for it."""
+"""Detects the kind of an import's source, and builds the run for it."""
 
 import ssl
 from collections.abc import AsyncIterator
@@ -38,32 +38,32 @@ from registry.sync.importing.source import (
 )
 from registry.sync.importing.target_warnings import TargetWarnings
 
-# An import reads all services, but calls none of them.
+# Send no caller name: an import reads all services, but calls none of them.
 AGENT = {"User-Agent": "registry-import", CALLER_HEADER: NO_CALLER}
 _ANY_REFUSAL = range(300, 500)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """What the user has asked for."""
+    """The options of `registry import`."""
 
     source: Source
-    # For the source.
+    # TLS for connections to the source.
     tls: ssl.SSLContext | None
     urls: list[str]
     token: Authorization
     is_followed: bool
     is_both_ways: bool
-    # For this registry.
+    # TLS for connections to this registry.
     own_tls: ssl.SSLContext | None = None
     health_endpoint: str = ""
 
 
 async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> str:
-    """Return the kind of a server by its answers; in doubt, the earlier registry.
+    """Detect the kind of a server by probing it. If in doubt, return EARLIER.
 
-    A server that does not answer counts as the kind ``silent``, and the first read
-    reports the cause. No token is sent, as it is not known yet which would be right.
+    For a server that does not respond, return ``silent``; the first read then reports
+    the cause. No token is sent, as it is not known yet which would be right.
     """
     async with ApiTransport(AGENT, tls=tls) as transport:
         side = Side([source.url], transport)
@@ -73,7 +73,7 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
         except RegistryError:
             return silent
         with suppress(RegistryError):
-            # Our own registry answers all three APIs, and refuses with a problem.
+            # Our own registry serves all three APIs, and refuses with problem+json.
             is_list = reply.status == 200 and reply.body.lstrip()[:1] in (b"{", b"[")
             if is_list or reply.is_our_refusal:
                 return EARLIER
@@ -146,7 +146,7 @@ async def _api_adapter(
         raise UnusableSetting(SAME_CLUSTER)
     adapter: type[ApiAdapter[Any]] = Eureka
     if source.kind == CONSUL:
-        # Imported here, as it brings the server's modules.
+        # Imported late, as it loads the server's modules.
         from registry.sync.importing.consul import Consul
 
         adapter = Consul

@@ -1,14 +1,16 @@
 """Consul's API for `registry import`.
 
-A copy is registered as its service would do it, and in the name of the service's node
+A copy is registered as its service would register, and on behalf of the service's node
 (`X-Forwarded-For`). So several nodes may use one id, and each finds its own copy.
 
-Consul does not show how a check is defined. So each becomes a TTL check under its id,
-and the import reports the results. Its outputs begin with ``SAID``: any other output
-comes from the service, which has moved.
+Consul does not show how a check is defined. So each check becomes a TTL check with the
+same id, and the import reports its results. The import's outputs begin with
+``OUTPUT_PREFIX``. Any other output comes from the service itself, and shows that it has
+moved here.
 
 A node's checks and maintenance become one more check of each copy, which ends with the
-copy. A record of the machine would outlast the import, and hide moved services.
+copy. A separate record for the machine would outlast the import, and hide moved
+services.
 """
 
 import ipaddress
@@ -46,10 +48,11 @@ from registry.sync.importing.source import TOKEN_SETTING
 API = "Consul"
 # The TTL of a copy's checks. It must also cover the gaps in the service's own reports.
 TTL_S = 300.0
-# A copy that nobody reports on ends this long after its checks have failed.
+# A copy that gets no reports is removed this long after its checks have failed.
 REMOVE_AFTER_S = 3600.0
-SAID = "at the source"
-# The notes on a copy's checks: for checks that its service reports, and for the others.
+OUTPUT_PREFIX = "at the source"
+# The notes on a copy's checks: REPORTED for TTL checks, which the service reports
+# itself, and STANDS_IN for all others.
 REPORTED = "Reported by `registry import` until the service does it"
 STANDS_IN = "Stands in for a check at the source of `registry import`"
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
@@ -59,19 +62,20 @@ NO_SERVERS = (
     f" {TOKEN_SETTING} must have a token that reads all services and nodes"
 )
 
-# In the metadata: neither end other services at the address, nor be ended by them.
+# Metadata that opts a copy out of exclusive addresses: it neither replaces other
+# services at its address, nor is replaced by them.
 _SHARES_ADDRESS = {"registry-exclusive": "false"}
-_OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
+_OUR_OUTPUTS = (OUTPUT_PREFIX, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
 # Our own `/v1/` shows a drain or a breaker as a check with this prefix, and as a
 # maintenance with the same output.
 _OUR_STATUS = "_registry_status:"
-# Consul's servers. They are not copied, as the replicas take their place.
+# The service of Consul's own servers. It is not copied: the replicas replace them.
 _SERVERS = "consul"
-# What Consul takes as metadata.
+# Consul's limits on metadata keys and values.
 _META_KEY = re.compile("(?!consul-)[A-Za-z0-9_-]{1,128}")
 _MAX_META_BYTES = 512
-# The answers of `agent/health/service/id`.
+# The statuses besides 200 with which `agent/health/service/id` reports a result.
 _FOUND_OR_NOT = (NOT_FOUND, 429, 503)
 
 
@@ -132,9 +136,9 @@ class Check:
     id: str
     name: str
     status: str
-    # False if Consul's agent finds the result.
+    # True for a TTL check. False if Consul's agent runs the check itself.
     is_reported: bool
-    # Not compared, as it often has the time of day. The next renewal copies it.
+    # Not compared, as it often contains a timestamp. The next renewal copies it.
     output: str = field(compare=False)
 
 
@@ -142,7 +146,7 @@ class Check:
 class ConsulDetails:
     """All that is mirrored of a service."""
 
-    # As `agent/service/register` takes it, without checks and marks.
+    # The body for `agent/service/register`, without checks and marks.
     service: dict[str, Any]
     checks: tuple[Check, ...]
     # The reason for the maintenance; None outside maintenance.
@@ -161,7 +165,7 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     # The ids that services have registered here themselves.
     _own_ids: set[str]
-    # A copy stays with the client in whose name it was made.
+    # The client address of each existing copy. A copy keeps the one it was made with.
     _origins: dict[Key, str]
 
     def advice(self, status: int) -> str:
@@ -169,11 +173,13 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     async def _list_source(self) -> InstanceList[ConsulDetails]:
         listing = await _read(self.there, is_source=True)
-        # Consul does not tell a client without a token that it has left something out.
-        # A registry like ours has no service `consul` to show that.
+        # Consul silently filters the list for a client without a token. A missing
+        # service `consul` reveals that, except at a registry like ours, which never has
+        # one.
         if not self.is_like_ours and not listing.witnesses and not listing.gaps:
             listing.gaps.append(NO_SERVERS)
-        # Nodes may share an address, but then their services would replace each other.
+        # Nodes may share an address. Give them made-up ones, or their services with
+        # equal ids would replace each other.
         records = listing.records
         uses = Counter((e.details.origin, e.service_id) for e in records.values())
         for key, record in records.items():
@@ -183,7 +189,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         return listing
 
     async def read_source(self) -> InstanceList[ConsulDetails]:
-        """Also mark the elected leaders, which Consul's API does not tell apart."""
+        """Read the source, and mark elected leaders, which Consul's API does not."""
         listing = await super().read_source()
         if not self._last_id:  # Only a registry like ours holds elections.
             return listing
@@ -228,7 +234,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         return copy.copy_mark.partition(" ")[0] == self.source.name
 
     async def find(self, record: ConsulRecord) -> ConsulRecord | None:
-        """A service that was restarted here may have another port."""
+        """Find the instance by its id: after a restart here, its port may differ."""
         found = await self._with_id(record)
         if found is None or found.key == record.key:
             return found
@@ -239,9 +245,9 @@ class Consul(ApiAdapter[ConsulDetails]):
         return found
 
     async def _with_id(self, record: ConsulRecord) -> ConsulRecord | None:
-        """Look up the id as the record's node would. The result may be another's."""
+        """Look up the id as the record's node would. It may find another service."""
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
-        headers = _as(self._origins.get(record.key, record.details.origin))
+        headers = _on_behalf_of(self._origins.get(record.key, record.details.origin))
         reply = await self.here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
         if reply.status == NOT_FOUND:
             return None
@@ -251,7 +257,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         if copy is None:
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
-        # Registering again restarts REMOVE_AFTER_S.
+        # Register a failing copy again, as that restarts REMOVE_AFTER_S.
         is_failing = _is_failing(record)
         if copy is None or is_failing or _defined(copy.details) != _defined(details):
             await self._register_copy(details, origin, is_new=copy is None)
@@ -266,12 +272,15 @@ class Consul(ApiAdapter[ConsulDetails]):
         meta = details.service["Meta"] | {COPY_MARK: f"{self.source.name} {origin}"}
         more = {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
         if is_new and details.maintenance is not None:
-            more["Status"] = CRITICAL  # Not listed before the maintenance is set.
+            more["Status"] = CRITICAL  # Keep it unlisted until the maintenance is set.
         checks = [_definition(check) | more for check in details.checks]
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
     async def _refuse_to_replace(self, record: ConsulRecord) -> None:
-        """A registration without checks gives way to any other with its id."""
+        """Raise Refused if the copy would replace a service's own registration.
+
+        A registration without checks is replaced by any other with the same id.
+        """
         if record.service_id not in self._own_ids:
             return
         path = f"/instances/{_quoted(plain_id(record.service_id))}"
@@ -291,12 +300,15 @@ class Consul(ApiAdapter[ConsulDetails]):
         return 0
 
     async def remove(self, copy: ConsulRecord) -> None:
-        """Look first: if the copy is gone, its id may mean another node's service."""
+        """Deregister a copy, after checking that it is still there.
+
+        If the copy is gone, its id may refer to another node's service.
+        """
         found = await self.find(copy)
         if found is None or not found.copy_mark:
             return
         path = f"/v1/agent/service/deregister/{_quoted(copy.service_id)}"
-        headers = _as(found.details.origin)
+        headers = _on_behalf_of(found.details.origin)
         await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
 
     async def release(self, record: ConsulRecord, *, is_listed: bool) -> str:
@@ -327,7 +339,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         reason = record.details.maintenance
         if reason is None or own.details.maintenance is None or own.key != record.key:
             return ""
-        if not is_listed:  # At the source it has ended with the registration.
+        if not is_listed:  # At the source, the maintenance ended with the registration.
             for origin in (record.details.origin, own.host):
                 with suppress(Refused):
                     await self._set_maintenance(own, None, origin)
@@ -346,13 +358,17 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     async def _report(self, checks: Iterable[Check], origin: str) -> None:
         for check in checks:
-            output = f"{SAID}: {check.output}" if check.output else SAID
+            output = (
+                f"{OUTPUT_PREFIX}: {check.output}" if check.output else OUTPUT_PREFIX
+            )
             body = {"Status": check.status, "Output": output}
             await self._put(f"check/update/{_quoted(check.id)}", origin, body)
 
     async def _put(self, path: str, origin: str, body: object = None) -> None:
-        """Write to our agent API in the name of the client at ``origin``."""
-        await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
+        """Write to our agent API on behalf of the client at ``origin``."""
+        await self.here.ask(
+            "PUT", f"/v1/agent/{path}", body, headers=_on_behalf_of(origin)
+        )
 
     def export_key(self, record: ConsulRecord) -> Key:
         """Use a new node, as an agent removes unknown services from its own node."""
@@ -363,7 +379,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
-        service.pop("Ports", None)  # Consul knows it only since version 1.22.
+        service.pop("Ports", None)  # Consul has this field only since version 1.22.
         service["Meta"] = _allowed(service["Meta"]) | {EXPORT_MARK: mark}
         # Consul refuses a weight of 0.
         passing = max(1, service["Weights"].get("Passing", 1))
@@ -385,7 +401,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         await self.there.ask("PUT", "/v1/catalog/register", body)
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
-        """What is in Consul's catalog needs no renewal."""
+        """Only check that it is listed: Consul's catalog needs no renewals."""
         return is_listed
 
     async def withdraw(self, key: Key) -> None:
@@ -405,15 +421,16 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
     async def read_service(name: str) -> None:
         found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
         records = [_record(health, is_source=is_source) for health in found or ()]
-        # The answer has all spellings of the name, and each of them is read by itself.
+        # Consul returns all spellings of the name. Keep only this one, as the others
+        # are read separately.
         records = [one for one in records if one.name == name or one.name not in names]
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
         elif is_source:
-            # The last record with a key counts, so good records come last.
+            # The last record with a key wins, so sort passing records last.
             listing.add(sorted(records, key=_is_failing, reverse=True))
             twins.extend(_twins(records))
-        else:  # A service's own registration counts, and not a copy beside it.
+        else:  # A service's own registration must win over a copy of it.
             listing.add(sorted(records, key=lambda one: not one.copy_mark))
 
     names = await get("/v1/catalog/services", dict[str, list[str] | None])
@@ -425,7 +442,7 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
 
 
 def _twins(records: list[ConsulRecord]) -> Iterator[str]:
-    """Name the instances that only their nodes tell apart."""
+    """Describe the instances that differ only in their node."""
     counts = Counter(record.key for record in records)
     for key, record in {record.key: record for record in records}.items():
         if counts[key] > 1:
@@ -449,7 +466,8 @@ def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
     key: Key = (service.service, service.id, host, str(service.port))
     origins = (node.address, host) if is_source else (copy_mark.partition(" ")[2], host)
     checks = health.checks or []
-    if copy_mark and not is_source:  # The checks of a machine here are not the copy's.
+    # Machine checks in this registry are not part of the copy.
+    if copy_mark and not is_source:
         checks = [check for check in checks if check.service_id]
     maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
     checks = [check for check in checks if check not in maintenance]
@@ -518,19 +536,23 @@ def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
 
 
 def _defined(details: ConsulDetails) -> object:
-    """Return what only a new registration can change."""
+    """Return the parts of a copy that only registering again can change."""
     return details.service, [(c.id, c.name, c.is_reported) for c in details.checks]
 
 
 def _node_check_id(service_id: str) -> str:
-    """A check with this id is dropped when the service registers its own checks."""
+    """Return the id of the check that summarizes a copy's node.
+
+    A check with this id is dropped when the service registers its own checks.
+    """
     return f"service:{service_id}:0"
 
 
 def _definition(check: Check) -> dict[str, str]:
-    """A reported check starts as critical.
+    """Return the definition of a copy's TTL check.
 
-    As passing it would have no output, which looks like a report from its service.
+    A check that the service reports starts as critical. A passing one would have no
+    output, which would look like a report from the service.
     """
     return {
         "CheckID": check.id,
@@ -554,7 +576,7 @@ def _worst(statuses: Iterable[str]) -> str:
     return CRITICAL if found - {WARNING} else WARNING if found else PASSING
 
 
-def _as(origin: str) -> dict[str, str]:
+def _on_behalf_of(origin: str) -> dict[str, str]:
     return {"X-Forwarded-For": origin}
 
 

@@ -1,6 +1,6 @@
 """Reads the earlier registry for `registry import`.
 
-``Earlier`` sends the requests; ``services_in`` and ``found_in`` parse the answers.
+``Earlier`` sends the requests; ``services_in`` and ``found_in`` parse the responses.
 """
 
 from collections import Counter
@@ -35,9 +35,10 @@ from registry.sync.importing.losses import GONE
 from registry.wire.explanations import Why
 from registry.wire.reading import decode
 
-# Two heartbeat intervals of the clients in the earlier registry's documentation.
+# A heartbeat is recent for this long: two of the heartbeat intervals that the earlier
+# registry documents.
 FRESH_S = 60.0
-# Fields of an instance, beside its address, that a registration takes.
+# The fields of an instance, besides its address, that are copied.
 FIELDS = (
     "health_endpoint",
     "check",
@@ -47,13 +48,13 @@ FIELDS = (
     "weight",
     *PLAIN_NAMES,
 )
-# Other programs write the same fields as serviceId or lastHeartbeat.
+# Accept other spellings of the fields, such as serviceId or lastHeartbeat.
 _SPELLINGS = Names(
     ("service_id", "host", "port", "status", "last_heartbeat", *FIELDS),
     also={"id": "service_id"},
 )
 _HEALTHY = ("healthy", "up", "passing")
-# Unix times from here on are in milliseconds: as seconds, this is the year 5138.
+# Unix times from this value on are milliseconds: as seconds, it is the year 5138.
 _FIRST_MS = 1e11
 ONE_FOR_EACH_ADDRESS = (
     "its own API shows one instance for each address. Copy those of Consul's or"
@@ -68,8 +69,8 @@ class EarlierDetails:
     # The FIELDS that have a value at the source.
     fields: dict[str, object]
     is_healthy: bool
-    # The last heartbeat was shortly before the answer, by the clock there. If the
-    # registration disappears now, it was deregistered, and has not expired.
+    # True if the last heartbeat was recent, by the source's clock. If such a
+    # registration disappears, it was deregistered and did not expire.
     is_fresh: bool
     # A list shows only the results of named checks, so they cannot be copied.
     has_named_checks: bool
@@ -96,12 +97,12 @@ class Earlier(SourceAdapter[EarlierDetails]):
         )
         # How many registrations the last list had.
         self._listed = 0
-        # If the source is a registry like ours: the same number for each service.
+        # If the source is a registry like ours: how many each service had in that list.
         self._addresses: Counter[str] = Counter()
         self._is_like_ours = False
 
     async def read_source(self) -> InstanceList[EarlierDetails]:
-        """Replaced registrations are not copied, but their ids count as witnesses."""
+        """Read the list. Replaced registrations only serve as restart witnesses."""
         found = await self._read()
         self._listed = len(found)
         if self._is_like_ours:
@@ -115,7 +116,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         found: dict[str, EarlierRecord] = {}
         to_ask: list[str] = []
         after = ""
-        while True:  # A registry like ours answers in pages.
+        while True:  # A registry like ours responds in pages.
             path = f"/services?after={quote(after, safe='')}" if after else "/services"
             asker = self._asker if after else self._first_asker
             answer, document = await _get(asker, path)
@@ -151,7 +152,10 @@ class Earlier(SourceAdapter[EarlierDetails]):
         return registered is not None and registered <= listed
 
     async def count_hidden(self) -> int:
-        """The earlier registry counts unhealthy instances, but may not list them."""
+        """Count the instances that the source counts but does not list.
+
+        The earlier registry may leave unhealthy instances out of its lists.
+        """
         try:
             if self._is_like_ours:
                 return await self._count_unlisted_instances()
@@ -160,7 +164,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
             return 0
 
     async def _count_unlisted_instances(self) -> int:
-        """Our lists have each address once, and only `why` counts all instances."""
+        """Count with `why`, since a registry like ours lists each address only once."""
         unlisted = []
 
         async def count(name: str) -> None:
@@ -173,7 +177,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         return sum(unlisted)
 
     async def still_has(self, record: EarlierRecord) -> bool:
-        """True if an unlisted id lives on, as another id represents its address."""
+        """True if an unlisted id still exists, hidden by another id at its address."""
         if not self._is_like_ours:
             return False
         path = f"/instances/{quote(record.service_id, safe='')}"
@@ -200,7 +204,7 @@ async def _get(asker: Asker, path: str) -> tuple[ReplicaResponse, object]:
 
 @contextmanager
 def _as_refusal(answer: ReplicaResponse) -> Iterator[None]:
-    """Raise Refused for an answer that the earlier registry does not give."""
+    """Raise Refused for a response that the earlier registry would not send."""
     try:
         yield
     except (msgspec.DecodeError, ValueError) as error:
@@ -208,15 +212,15 @@ def _as_refusal(answer: ReplicaResponse) -> Iterator[None]:
         raise Refused(detail) from None
 
 
-# -- parsing the answers
+# -- parsing the responses
 
 
 def services_in(document: object) -> Iterator[tuple[str, list[object] | None]]:
     """Return the services in a list, each with its instances, or None if not shown.
 
-    The documentation of the earlier registry shows the answer of
-    ``GET /services/{name}``, but not that of ``GET /services``. So any shape is
-    accepted that names the services, with or without their instances.
+    The documentation of the earlier registry shows the response to ``GET
+    /services/{name}``, but not that of ``GET /services``. So any shape is accepted that
+    names the services, with or without their instances.
 
     >>> list(services_in({"services": ["a", {"service_name": "b", "instances": 2}]}))
     [('a', None), ('b', None)]
@@ -242,13 +246,13 @@ def services_in(document: object) -> Iterator[tuple[str, list[object] | None]]:
 
 
 def instances_in(document: object) -> list[object] | None:
-    """Return the instances in an answer; None if it does not list them."""
+    """Return the instances in a response, or None if it does not list them."""
     listed = document.get("instances") if isinstance(document, dict) else None
     return listed if isinstance(listed, list) else None
 
 
 def found_in(name: str, instances: list[object], date: str) -> dict[str, EarlierRecord]:
-    """Return the registrations by id; ``date`` is the answer's `Date` header.
+    """Return the registrations by id; ``date`` is the response's `Date` header.
 
     Raises ValueError if an instance has no id or host.
     """
@@ -257,13 +261,14 @@ def found_in(name: str, instances: list[object], date: str) -> dict[str, Earlier
         if not isinstance(fields, dict):
             raise ValueError(f"an instance of {name} that is not an object")
         if fields.get("datacenter") and is_remote(str(fields.get("service_id"))):
-            continue  # A stand-in of a failover, at a registry like ours.
+            continue  # Skip a failover's remote instance at a registry like ours.
         fields = {_SPELLINGS.meant(key) or key: v for key, v in fields.items()} | fields
         service_id, host = fields.get("service_id"), fields.get("host")
         if not isinstance(service_id, str) or not isinstance(host, str):
             raise ValueError(f"an instance of {name} without service_id or host")
         if fields.get("elected") and isinstance(tags := fields.get("tags"), list):
-            # A copy is written once, so it would keep the tag after the lead has ended.
+            # Drop the tag: a copy is written only once, so it would keep the tag after
+            # the instance has stopped leading.
             fields["tags"] = [tag for tag in tags if tag != LEADER] or None
         details = EarlierDetails(
             {k: fields[k] for k in FIELDS if fields.get(k) is not None},
@@ -283,7 +288,7 @@ def found_in(name: str, instances: list[object], date: str) -> dict[str, Earlier
 
 
 def _is_fresh(last_heartbeat: str, date: str) -> bool:
-    """Tell if there was a heartbeat lately; False if one of the times is missing."""
+    """True if the last heartbeat is recent. False if one of the times is missing."""
     try:
         heard_at = _time(last_heartbeat)
         answered_at = parsedate_to_datetime(date)

@@ -30,18 +30,20 @@ from registry.sync.importing.source import Source
 
 API = "Eureka"
 HERE = "/eureka"
-# The time-out for the list, which has all instances in one answer.
+# The timeout for the list, which has all instances in one response.
 LIST_S = 30.0
 # Eureka's defaults.
 LEASE_S, RENEWAL_S = 90, 30
 # With this suffix, an export never replaces its service's registration at the source.
 EXPORT_SUFFIX = ":registry"
-# An override with UP shows in the status, and is not kept here.
+# Values that mean "no override". An override to UP shows in the status, and is not
+# copied.
 _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease for a registration without one.
 _ENDLESS_S = 2**31 - 1
 _NO_LOGIN = 401
-# In the metadata: neither end other services at the address, nor be ended by them.
+# Metadata that opts a copy out of exclusive addresses: it neither replaces other
+# services at its address, nor is replaced by them.
 _SHARES_ADDRESS = {"registry.exclusive": "false"}
 
 # Fields that a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out
@@ -107,9 +109,9 @@ class _Instance(msgspec.Struct, rename="camel"):
 class EurekaDetails:
     """All that is mirrored of an instance."""
 
-    # As a client registers it, without marks.
+    # The instance as a client would register it, without marks.
     instance: Document
-    # Empty if there is none.
+    # The overridden status, or '' if there is none.
     override: str
 
 
@@ -135,7 +137,7 @@ class Eureka(ApiAdapter[EurekaDetails]):
     _newest: set[Key]
 
     def advice(self, status: int) -> str:
-        """No sample URL is shown, as its login would be redacted."""
+        """Return advice without a sample URL, whose login would be redacted."""
         if status not in DENIED:
             return ""
         advice = "write its user and password into the URL, as in defaultZone"
@@ -149,13 +151,14 @@ class Eureka(ApiAdapter[EurekaDetails]):
         )
 
     async def _list_source(self) -> InstanceList[EurekaDetails]:
-        """Leave out instances that are dead, but still listed.
+        """List the source, without the dead instances that it still lists.
 
         In self-preservation, Eureka keeps them for good.
         """
         reply = await self.there.listing("/apps/", within_s=LIST_S)
         listing = _listing(reply)
-        # In a registry like ours, a heartbeat does not change the list.
+        # A registry like ours does not update heartbeat times in its list, so skip the
+        # test.
         time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
         alive = []
         for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
@@ -194,11 +197,11 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
-            # It may be a former id of the newest one, and its copy would hide that.
+            # This may be a former id of the newest instance, which its copy would hide.
             raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
-        # A registration leaves an override as it is.
+        # Registering does not change an existing override, so set it separately.
         if copy is not None and copy.details.override not in ("", override):
             path = f"{HERE}{_path(record.key)}/status"
             if override:
@@ -236,7 +239,10 @@ class Eureka(ApiAdapter[EurekaDetails]):
         return ""
 
     async def _is_at_source(self, record: EurekaRecord) -> bool:
-        """Bypass the source's cache, which may be older than a restart."""
+        """True if the source still has the instance.
+
+        This bypasses the source's cache, which may be older than a restart.
+        """
         try:
             reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
         except RegistryError:
@@ -293,7 +299,7 @@ def _listing(reply: SourceResponse) -> InstanceList[EurekaDetails]:
 
 
 def _record(document: Document) -> EurekaRecord:
-    """Raises Refused."""
+    """Convert Eureka's document to a record. Raises Refused."""
     try:
         read = msgspec.convert(document, _Instance, strict=False)
     except msgspec.ValidationError as error:
@@ -304,7 +310,7 @@ def _record(document: Document) -> EurekaRecord:
     if not 0 < lease_s < _ENDLESS_S:
         lease_s = LEASE_S
     metadata = dict(read.metadata or {})
-    metadata.pop("@class", None)  # Java's class of an empty map.
+    metadata.pop("@class", None)  # Java serializes an empty map with its class name.
     copy_mark, export_mark = metadata.pop(COPY_MARK, ""), metadata.pop(EXPORT_MARK, "")
     app, instance_id = read.app.upper(), _id_of(read)
     instance = {key: value for key, value in document.items() if key not in _NOT_COPIED}
@@ -337,7 +343,7 @@ def _lease_info(renewal_s: int, lease_s: int) -> Document:
 
 
 def _id_of(read: _Instance) -> str:
-    """Eureka lists an instance without an id if its client has sent none."""
+    """Return an instance's id, with Eureka's fallbacks if its client sent none."""
     center, machine = read.data_center_info, None
     if center and center.name == "Amazon" and isinstance(center.metadata, dict):
         machine = center.metadata.get("instance-id")
@@ -349,7 +355,10 @@ def _number(port: _Port | int | None) -> int:
 
 
 def _registered(details: EurekaDetails) -> Document:
-    """An override hides the client's own status, which is taken for UP."""
+    """Return the document to register, with its override.
+
+    An override hides the client's own status, which is then assumed to be UP.
+    """
     instance, override = details.instance, details.override
     if not override:
         return instance
@@ -358,7 +367,7 @@ def _registered(details: EurekaDetails) -> Document:
 
 
 def _server_time_s(reply: SourceResponse) -> float:
-    """Return 0 if the server does not tell its time."""
+    """Return the server's time from the `Date` header, or 0 if there is none."""
     try:
         return parsedate_to_datetime(reply.headers.get("Date", "")).timestamp()
     except ValueError, OverflowError:

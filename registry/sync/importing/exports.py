@@ -20,7 +20,7 @@ from registry.sync.importing.adapter import (
     reporting,
 )
 
-# A refused export is tried again, and a lost one is noticed, at the same interval.
+# How often exports are renewed. This also retries refused ones, and finds lost ones.
 RENEW_EVERY_S = 30.0
 # What became of an export.
 EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
@@ -30,7 +30,7 @@ EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
 class _Export[D]:
     record: Registrant[D]
     due_s: float = 0.0
-    # Empty before the source has answered.
+    # Empty until the source has responded.
     result: str = ""
     note: str = ""
     # False while it is certain that the source does not have the export.
@@ -57,8 +57,8 @@ class Exports[D]:
         return sum(export.result == REFUSED for export in self._exports.values())
 
     async def update(self, there: InstanceList[D], here: InstanceList[D]) -> None:
-        """Repeat at the source what has changed here, and renew what is due."""
-        if not self._has_looked:  # A former run may have been killed.
+        """Apply this registry's changes at the source, and renew what is due."""
+        if not self._has_looked:  # Adopt the exports that a killed run left behind.
             self._has_looked = True
             for key, record in there.records.items():
                 if record.export_mark == self._mark:
@@ -114,7 +114,7 @@ class Exports[D]:
         is_kept = export.result == EXPORTED and export.record.details == record.details
         if is_kept and await self._adapter.renew_export(key, is_listed=is_listed):
             return
-        # The command may end before the answer comes.
+        # Set this first, as the command may be stopped before the response arrives.
         was_there, export.may_be_there = export.may_be_there, True
         try:
             await self._adapter.export(record, self._mark)

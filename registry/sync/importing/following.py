@@ -3,8 +3,8 @@
     source -> read -> compare with this registry, copy      renew the copies
                         +-> with --both-ways: export
 
-Reading, copying and exporting are three tasks, so that a side that hangs lets no lease
-end on the other side.
+Reading, copying and exporting are three tasks, so that if one side hangs, no lease
+expires on the other side.
 """
 
 import asyncio
@@ -108,7 +108,7 @@ class Run[D]:
             await self._exports.update(self._there, self._here)
 
     async def end(self) -> None:
-        """Say what becomes of the copies, and withdraw exports and leaders' tags."""
+        """Warn about the remaining copies, and remove exports and leader tags."""
         self._show_warnings()
         if outlook := self._mirror.outlook():
             self._warn(outlook)
@@ -153,12 +153,13 @@ class Run[D]:
             await asyncio.sleep(pause_s)
             began_s = self._now_s()
             await self._try("the source", self.read)
-            # Requests take at most half of the time.
+            # Pause at least as long as the read took, to limit the load on the source.
             pause_s = max(LOOK_EVERY_S, self._now_s() - began_s)
         raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
-        # This registry is read only after the source has answered.
+        # Measure against the source's last response, since this registry is read only
+        # after one.
         while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):

@@ -18,7 +18,7 @@ def can_separate(upgrade: Upgrade) -> bool:
 
 
 def is_loss(cause: str, *, is_shared: bool) -> bool:
-    """True if other copies have ended a copy, and not an operator or a new service.
+    """True if a copy was removed by other copies, not by an operator or new service.
 
     ``is_shared``: the source lists another service at the copy's address.
     """
@@ -28,7 +28,7 @@ def is_loss(cause: str, *, is_shared: bool) -> bool:
 
 
 def explained(cause: str, *, separates: bool) -> str:
-    """Return the note on a lost copy; ``cause`` is that of its end here, if known."""
+    """Return the note for a lost copy. ``cause`` is why it ended here, if known."""
     if kind_of(cause) is CauseKind.DISPLACED:
         remedy = "deregister unused ids at the source" if separates else _UPGRADE
         return f"{_TOO_MANY}: {remedy}"

@@ -42,7 +42,7 @@ ONLY_THERE = (
 
 @dataclass(slots=True)
 class _Sighting:
-    """The first and the last list that an id was in, by number."""
+    """The numbers of the first and the last list that contained an id."""
 
     first: int
     last: int
@@ -63,7 +63,7 @@ class Sightings:
         self._number = 0
 
     def add(self, listed: Collection[str]) -> list[str]:
-        """Add a whole list of ids; return the ids that have left, each once.
+        """Add a complete list of ids, and return the ids that have newly left.
 
         >>> sightings = Sightings()
         >>> [sightings.add(ids) for ids in ("ab", "abc", "a", "a")]
@@ -100,23 +100,26 @@ class Tracked[D]:
     seen_s: float
     state: State = State.NEW
     note: str = ""
-    # What the copy was made from; None unless this run keeps a copy alive.
+    # The record from which the copy was made, or None if this run keeps no copy alive.
     written: Registrant[D] | None = None
-    # The copy's heartbeat after our last write. Any other comes from the service.
+    # The copy's heartbeat time after our last write. A different value means that the
+    # service has sent a heartbeat itself.
     heartbeat: int | None = None
     # When the copy is renewed next, or a refused copy is tried again.
     due_s: float = 0.0
 
-    # Only marked copies use the rest.
+    # Only MarkedMirror uses the remaining fields.
     is_listed: bool = True
-    # The source has ended the instance. If it is only missing, it is still renewed.
+    # True if the source has definitely removed the instance. One that is merely missing
+    # from a list is still renewed.
     has_left: bool = False
     renewed_s: float = 0.0
     # The record's stamp when the instance was last seen to have moved or ended.
     stamp: str = ""
-    # A copy from a former run may have moved: its service gets time to show that.
+    # A copy from a former run is not removed before this time. Its service may have
+    # moved here, and needs time to show that.
     spared_until_s: float = 0.0
-    # The copy is kept here, but another id at its address is listed in its place.
+    # True if the copy exists here, but another id at its address is listed instead.
     is_hidden: bool = False
     # Set while the copy is lost: see ``MarkedMirror._circumstances``.
     lost_under: tuple[bool, str] | None = None
@@ -141,7 +144,7 @@ class Mirror[D](ABC):
 
     @abstractmethod
     async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:
-        """Repeat here what has changed at the source."""
+        """Apply the source's changes to this registry."""
 
     async def renew(self) -> None:
         """Keep the copies alive, whether the source answers or not."""
@@ -151,7 +154,7 @@ class Mirror[D](ABC):
             await for_each(due, self._renew)
 
     async def drop_leader_tags(self) -> None:
-        """Take the tags of elections off the copies, which outlast the command."""
+        """Remove the tag ``leader`` from elected copies, which outlive the command."""
         return
 
     def outlook(self) -> str:
@@ -185,7 +188,7 @@ class Mirror[D](ABC):
             self._events.append(ImportEvent(tracked.record, tracked.state, note))
 
     def _keep_last_events(self) -> None:
-        """Report only the last result of each instance, as reading back corrects it."""
+        """Keep only each instance's last event, as reading back may correct one."""
         self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
@@ -196,15 +199,15 @@ class MarkedMirror[D](Mirror[D]):
                                 +- it is deregistered here                 -> ENDED
                                 +- the source has ended it                 -> LEFT
 
-    Lists only say where to look. Before each write the copy is read again, so that a
-    registration that a service has just made is neither replaced nor ended. An instance
-    that has moved or ended is copied again only if it is missing here and registers
-    again at the source.
+    The lists only select the instances to examine. Before each write the copy is read
+    again, so that a registration that a service has just made is neither replaced nor
+    ended. An instance that has moved or ended is copied again only if it is missing
+    here and registers again at the source.
 
-    An answer of 200 does not prove that a copy is there: the next copy may end or hide
+    A 200 response does not prove that a copy is there: the next copy may end or hide
     it. So new copies are read back before they are reported, and a lost one is REFUSED.
 
-    A copy has the tag of an election only while this run follows the lead.
+    A copy has an elected leader's tag only while this run is following the source.
     """
 
     def __init__(
@@ -212,9 +215,9 @@ class MarkedMirror[D](Mirror[D]):
     ) -> None:
         super().__init__(MARKED_TRANSITIONS, report, clock)
         self._adapter = adapter
-        # The places at which the source lists several services.
+        # The host:port pairs at which the source lists several services.
         self._shared: set[Key] = set()
-        # The instances that got a new copy since the last reading back.
+        # The instances whose new copy has not been read back yet.
         self._unconfirmed: set[Key] = set()
 
     async def drop_leader_tags(self) -> None:
@@ -296,7 +299,7 @@ class MarkedMirror[D](Mirror[D]):
         self._keep_last_events()
 
     async def _explain_absence(self, tracked: Tracked[D]) -> None:
-        """Tell a copy that was lost from one that somebody has ended on purpose."""
+        """Decide whether a missing copy was lost, or removed on purpose."""
         record = tracked.record
         cause = await self._adapter.cause_of_end(record)
         is_new = tracked.written is not None and record.key in self._unconfirmed
@@ -311,7 +314,7 @@ class MarkedMirror[D](Mirror[D]):
     def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:
         """Return what must change before a lost copy is made again.
 
-        Otherwise the copies would go on ending each other.
+        Without that, the copies would keep replacing each other.
         """
         return self._adapter.separates, tracked.record.stamp
 
@@ -329,7 +332,7 @@ class MarkedMirror[D](Mirror[D]):
         left = set(self._sightings.add(listed))
         records = [one for one in there.records.values() if not one.export_mark]
         self._shared = shared_places(records)
-        # A copy must not end a service that lives here, either.
+        # A copy must not replace a service that is registered here, either.
         shared = shared_places([*records, *here.records.values()])
         for record in records:
             is_shared = record.place in shared
@@ -406,14 +409,19 @@ class MarkedMirror[D](Mirror[D]):
             self._apply(tracked, Trigger.REJECTED, error.detail)
 
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
-        """``local`` is what our last list has under the same key or address."""
+        """Bring one copy up to date, or release it if its service has moved.
+
+        ``local`` is the record with the same key or address in this registry's last
+        list.
+        """
         tracked.lost_under = None
         copy = await self._adapter.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
             # Before schema 9, a copy could hide the instance that lives at its address.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
-            if local.key in self._tracked:  # The source knows it as another instance.
+            # The source lists the local instance, too, as a separate one.
+            if local.key in self._tracked:
                 self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
             else:  # Its service has registered under a new id.
                 self._let_go(tracked, Trigger.TAKEN_OVER, "")
@@ -457,7 +465,8 @@ class MarkedMirror[D](Mirror[D]):
         record = tracked.record
         is_adopted = copy is not None and self._allows(tracked, Trigger.FOUND_HERE)
         if tracked.written is None or copy is None:
-            # Also if the write fails: another copy may end this one between its steps.
+            # Mark it first, in case the write fails: another copy may replace this one
+            # between the write's steps.
             self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:

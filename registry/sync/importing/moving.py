@@ -3,12 +3,12 @@
     look: copy new services, end those that left     renew: keep copied leases alive
 
 A copy has its service's id, so a client that sends its heartbeats here after the switch
-is known. It has no mark, and it is written once. What this registry cannot hold of a
-registration is left out and reported. What has ended here stays ended.
+is known. It has no mark, and it is written once. Fields that this registry refuses are
+left out and reported. A copy that has ended here is not made again.
 
-A service proves here that it lives with its first heartbeat or passing check. Until
-then its lease is renewed for it, even if the earlier registry cannot be reached or has
-forgotten it, but then for ten minutes at most. A heartbeat revives what has ended, so
+The import renews a copy's lease until the service's own first heartbeat or passing
+check here. If the earlier registry is unreachable or has forgotten the service, the
+renewals go on for at most ten minutes. A heartbeat revives an ended registration, so
 none is sent for a copy whose address another service has taken.
 """
 
@@ -77,9 +77,9 @@ class EarlierMirror(Mirror[EarlierDetails]):
         warn: Warn,
         clock: Clock,
     ) -> None:
-        """``health_endpoint`` is for services without a known one, if they answer.
+        """``health_endpoint`` is tried for services that have no known endpoint.
 
-        ``probes`` asks those services, so it must not send our token.
+        ``probes`` sends those requests to the services, so it must not carry our token.
         """
         super().__init__(EARLIER_TRANSITIONS, report, clock)
         self._earlier = earlier
@@ -87,9 +87,9 @@ class EarlierMirror(Mirror[EarlierDetails]):
         self._probes = probes
         self._health_endpoint = health_endpoint
         self._warn = warn
-        # The places at which the source lists several services.
+        # The host:port pairs at which the source lists several services.
         self._shared: set[Key] = set()
-        # The places that got a new copy since the last reading back.
+        # The host:port pairs whose new copy has not been read back yet.
         self._unconfirmed: set[Key] = set()
 
     async def look(
@@ -98,7 +98,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
         is_first, self._has_looked = not self._has_looked, True
         ids = [one.service_id for one in there.records.values()] + there.witnesses
         self._shared = shared_places(there.records.values())
-        for replaced in there.witnesses:  # Its lease here ends, unless it has moved.
+        # Stop renewing it. It expires here unless it has moved.
+        for replaced in there.witnesses:
             self._tracked.pop((replaced,), None)
         with reporting(self._events, self._report, even_if_empty=is_first):
             await for_each(map(self._track, there.records.values()), self._copy_if_new)
@@ -106,7 +107,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._end(self._sightings.add(ids), len(ids))
 
     async def _read_back(self) -> None:
-        """A new copy may have ended others at its place."""
+        """Confirm the copies at addresses where a new copy may have replaced others."""
 
         async def confirm(tracked: Tracked[EarlierDetails]) -> None:
             state = await self._state(tracked.record)
@@ -123,13 +124,14 @@ class EarlierMirror(Mirror[EarlierDetails]):
         self._keep_last_events()
 
     async def _explain_end(self, tracked: Tracked[EarlierDetails], cause: str) -> None:
-        """Tell a copy that was lost from one that has ended for a good reason."""
+        """Decide whether an ended copy was lost, or ended for a good reason."""
         tracked.written = tracked.heartbeat = None
         is_shared = tracked.record.place in self._shared
         if cause and not losses.is_loss(cause, is_shared=is_shared):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
-            # Registrations of our own API at one address stay one instance.
+            # Through our own API, one service's ids at one address always form one
+            # instance.
             is_replaced = kind_of(cause) is CauseKind.REPLACED
             separates = not is_replaced or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
@@ -173,7 +175,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _may_return(self, record: EarlierRecord, state: Living | Gone) -> bool:
-        """True if another service has ended a copy, and both can stay now."""
+        """True if another service replaced a copy, and both can now coexist."""
         return (
             state.service_name == record.name
             and kind_of(state.cause) is CauseKind.REPLACED
@@ -182,7 +184,10 @@ class EarlierMirror(Mirror[EarlierDetails]):
         )
 
     async def _successor(self, record: EarlierRecord) -> str:
-        """Return another service at this address here, unless the source has both."""
+        """Return another service that has this address here, or ''.
+
+        It does not count if the source has several services at the address, too.
+        """
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
         address = quote(host_port(canonical_host(record.host), record.port), safe="")
@@ -194,7 +199,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return losses.can_separate(await self._read("/upgrade", Upgrade))
 
     async def _renew(self, tracked: Tracked[EarlierDetails]) -> None:
-        """Stop for good once the service has proved its life here, or has ended."""
+        """Renew a copy's lease, until the service renews it itself or it has ended."""
         record, index = tracked.record, 0
         if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
             return
@@ -215,7 +220,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _undo_revival(self, tracked: Tracked[EarlierDetails]) -> bool:
-        """End a copy again that was replaced between our look and our heartbeat."""
+        """End a copy again if it was replaced just before our heartbeat revived it."""
         record = tracked.record
         state = await self._state(record)
         if state is None or kind_of(state.cause) is not CauseKind.REVIVED:
@@ -273,7 +278,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return _decoded((await self._asker.read(path)).body, shape)
 
     async def _send(self, method: str, route: str, record: EarlierRecord) -> int:
-        """Return the log index of the write."""
+        """Send a write for one record, and return its log index."""
         return (await self._asker.write(method, _path(route, record))).index
 
     async def _register(self, record: EarlierRecord) -> tuple[int, str]:
@@ -292,7 +297,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
                     f"no answer at {self._health_endpoint}, so it needs heartbeats"
                 )
         for name in ("health_endpoint", "check"):
-            if redaction.has_hidden(str(fields.get(name))):  # It could never log in.
+            # A check without its secret could never log in.
+            if redaction.has_hidden(str(fields.get(name))):
                 del fields[name]
                 notes.append(f"without {name}, whose secret the source hides")
         body = {
@@ -318,7 +324,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
         raise Refused("unhealthy there, and without a check it would stay so here")
 
     async def _can_be_checked(self, record: EarlierRecord) -> bool:
-        """Probe the health endpoint; an unhealthy service must have a check there."""
+        """True if the default health endpoint should be used for this service.
+
+        A healthy service must respond there. An unhealthy one always gets the check,
+        which it needs to recover.
+        """
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True
         url = f"http://{host_port(canonical_host(record.host), record.port)}"

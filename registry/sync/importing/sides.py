@@ -1,4 +1,4 @@
-"""What Eureka and Consul share as sources: requests in their API, to either side."""
+"""Shared code for Eureka and Consul: requests to the source or to this registry."""
 
 import asyncio
 from abc import abstractmethod
@@ -40,23 +40,23 @@ from registry.wire.instances import Service
 from registry.wire.reading import decode
 
 CONNECT_S = 3.0
-# Between two rounds over the addresses of a side.
+# The pause after all addresses of a side have been tried.
 PAUSE_S = 0.5
 MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
 DENIED = (401, 403)
 _OUR_API = "a service registry"
-# Consul answers 500 both when it refuses a write and when it has no leader.
+# Consul responds with 500 both when it refuses a write and when it has no leader.
 _SERVER_ERROR = 500
 _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
 
 @dataclass(frozen=True, slots=True)
 class SourceResponse:
-    """One answer, read whole."""
+    """One HTTP response, with its whole body."""
 
     address: str
-    # Without the query.
+    # The request's URL, without the query.
     url: str
     status: int
     headers: Mapping[str, str]
@@ -69,7 +69,7 @@ class SourceResponse:
 
     @property
     def is_leaderless(self) -> bool:
-        """True if the server says that its answer may be old."""
+        """True if the server says that its response may be stale."""
         age = self.headers.get("X-Registry-Age-Ms", "")
         is_old = age.isdecimal() and float(age) >= STALE_MS
         return is_old or self.headers.get("X-Consul-KnownLeader") == "false"
@@ -81,7 +81,7 @@ class SourceResponse:
         return is_problem and b'"code"' in self.body
 
     def cluster_id(self) -> str:
-        """Read the answer to `GET /cluster`. Raises Refused."""
+        """Read the id from a response to `GET /cluster`. Raises Refused."""
         # Other commands can do without the id, but an import marks its copies with it.
         if self.decoded(dict).get("cluster_id") is None:
             raise Refused(
@@ -103,11 +103,11 @@ class SourceResponse:
 class ApiTransport(HttpTransport):
     """The client's transport, with requests in the APIs of Eureka and Consul."""
 
-    # False for the source, whose texts may repeat a secret.
+    # Whether to collect warnings. False for the source, whose texts may echo a secret.
     _notes_all = False
 
     def send_warnings_to(self, log: WarningLog) -> None:
-        """Let ``log`` note the warnings of all answers."""
+        """Send the warnings of all responses to ``log``."""
         self._warnings, self._notes_all = log, True
 
     async def __aenter__(self) -> Self:
@@ -125,13 +125,13 @@ class ApiTransport(HttpTransport):
         headers: dict[str, str],
         within_s: float,
     ) -> SourceResponse:
-        """Like ``exchange``, but with headers both ways, and the path sent as it is."""
+        """Like ``exchange``, but with request and response headers, and a raw path."""
         sent = self._headers_to(url) | headers
         if body is not None:
             sent["Content-Type"] = "application/json"
         async with self._session("reads" if method == "GET" else "writes").request(
             method,
-            # An id such as ".." must not be resolved.
+            # Send the path unchanged: an id such as ".." must not be normalized.
             URL(str(URL(url)).rstrip("/") + path, encoded=True),
             data=None if body is None else msgspec.json.encode(body),
             headers=sent,
@@ -147,15 +147,15 @@ class ApiTransport(HttpTransport):
 
 @dataclass(slots=True)
 class Side:
-    """The source, or the replicas of this registry.
+    """One side of an import: the source, or the replicas of this registry.
 
-    The client's ``Asker`` does not fit here: it expects our own API's answers.
+    The client's ``Asker`` does not fit here: it expects our own API's responses.
     """
 
-    # The address that answered last comes first: only there our writes are certain.
+    # The address that responded last comes first: only it surely has our writes.
     urls: list[str]
     transport: ApiTransport
-    # For the source. The token for this registry comes from the transport.
+    # The login for the source. This registry's token comes from the transport.
     credentials: Login | ConsulToken = field(default_factory=lambda: Login(""))
     # How long a request is repeated if no address can answer it.
     retries_s: float = 0.0
@@ -171,7 +171,7 @@ class Side:
         also: Container[int] = (),
         within_s: float = ANSWER_S,
     ) -> SourceResponse:
-        """Return an answer with a status of success, or one of ``also``.
+        """Return a response whose status is 2xx, or is in ``also``.
 
         Raises Refused or Unavailable. The request may be sent several times.
         """
@@ -229,7 +229,7 @@ class Side:
         return reply.decoded(list[str])[1:]
 
     async def sets_leader_by_hand(self, name: str) -> bool:
-        """False if a registry like ours shows the tag ``leader`` only by election."""
+        """True if some instance has the tag ``leader`` without being elected."""
         path = f"/services/{quote(name, safe='')}?tag={LEADER}&status=all"
         reply = await self.ask("GET", path, headers=self._bearer(), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
@@ -238,7 +238,7 @@ class Side:
         return any(not one.elected for one in tagged)
 
     def _bearer(self) -> dict[str, str]:
-        """Our own API takes a token only in this header."""
+        """Return the secret as a bearer token, the only form our own API accepts."""
         secret = self.credentials.secrets[-1]
         is_token = secret and secret.isascii() and secret.isprintable()
         return {"Authorization": f"Bearer {secret}"} if is_token else {}
@@ -258,7 +258,7 @@ class Side:
 
 @dataclass
 class ApiAdapter[D](MarkingAdapter[D]):
-    """Eureka or Consul. A registry like ours may stand in for either."""
+    """The base for Eureka and Consul. The source may also be a registry like ours."""
 
     source: Source
     # The source's API, and the same server without the path of that API.
@@ -285,10 +285,10 @@ class ApiAdapter[D](MarkingAdapter[D]):
 
     @abstractmethod
     def _datacenter_of(self, record: Registrant[D]) -> str:
-        """Return the datacenter that the id would name if it were a stand-in's."""
+        """Return the datacenter that the id names, if it is a stand-in's id."""
 
     async def _drop_stand_ins(self, listing: InstanceList[D], side: Side) -> None:
-        """Leave out what a failover lists: a copy of it would pass for a local one."""
+        """Drop a failover's remote instances, whose copies would look local."""
         named = {key: self._datacenter_of(one) for key, one in listing.records.items()}
         linked = await side.linked() if any(named.values()) else ()
         for key, there in named.items():
@@ -314,7 +314,7 @@ class ApiAdapter[D](MarkingAdapter[D]):
         return ""
 
     async def read_source(self) -> InstanceList[D]:
-        """The source's name may have been switched to this registry meanwhile."""
+        """Read the source, and check that its address does not lead here by now."""
         there = await self._list_source()
         cluster = await self.root.cluster_id() or ""
         if not cluster and self._last_id and not self.leads_here:

@@ -32,11 +32,11 @@ class Source:
 
     # Without a login, and without a slash at its end.
     url: str
-    # Empty if only its answers can tell.
+    # Empty if the kind must be detected from the source's responses.
     kind: str
     # "user:password", as in the URL but without escapes.
     login: str = field(default="", repr=False)
-    # How many more Eureka servers the user has named. They are not asked.
+    # How many more Eureka servers the user has named. The import does not query them.
     peers: int = 0
 
     @property
@@ -64,7 +64,7 @@ class Login:
 
     def __init__(self, login: str) -> None:
         self._basic = b64encode(login.encode()).decode()
-        # No message may show these. The last is the password.
+        # Secrets to redact from messages. The last is the password.
         self.secrets = [self._basic, login.partition(":")[2]]
 
     def header(self) -> dict[str, str]:
@@ -80,13 +80,14 @@ class ConsulToken:
         # As for Consul's own commands, the file comes first.
         self._file = os.environ.get(TOKEN_FILE_SETTING, "")
         self.text = self._read()
-        # No message may show these. The last is the current token.
+        # Secrets to redact from messages. The last is the current token.
         self.secrets = [self.text]
 
     def header(self) -> dict[str, str]:
         """Return the header for a request; it can be empty."""
         if self._file and Path(self._file).is_file():
-            with suppress(UnusableSetting):  # The file is being replaced.
+            # Keep the old token while the file is being replaced.
+            with suppress(UnusableSetting):
                 self.text = self._read()
             if self.text != self.secrets[-1]:
                 self.secrets[:] = [self.secrets[-1], self.text]

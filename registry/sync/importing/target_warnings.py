@@ -1,4 +1,4 @@
-"""Groups the warnings in this registry's answers to `registry import`."""
+"""Groups the warnings in this registry's responses to `registry import`."""
 
 import re
 from collections.abc import Mapping
@@ -27,7 +27,8 @@ class TargetWarnings(WarningLog):
     def __init__(self, warn: Warn) -> None:
         super().__init__()
         self._warn = warn
-        # By group: its first text, and how many answers had such a text.
+        # For each group: its first text, and how many responses had a text of that
+        # group.
         self._waiting: dict[str, tuple[str, int]] = {}
         self._shown: set[str] = set()
 

@@ -1,13 +1,14 @@
-"""The states of an imported instance, and one table of transitions per mirror. Pure.
+"""The states of an imported instance, and each mirror's transition table. No I/O.
 
 1. An instance begins as NEW. Only a copy from a former run that the source no longer
    lists begins as COPIED. LEFT is the last state: the mirror forgets the instance.
 2. A mirror never sets a state. It names what has happened, and its table gives the
    next state.
 3. A mirror asks its table whether it may copy an instance, or end its copy.
-4. A trigger is a fact, such as a write that has succeeded. So it takes effect even in
-   a state that its row lacks: an import that crashed would let all copies expire. A
-   test compares the rows with the transitions that the mirrors really make.
+4. A trigger is a fact, such as a write that has succeeded. So it takes effect even in a
+   state that its row does not list. Raising an error would crash the import, and all
+   copies would expire. A test compares the rows with the transitions that the mirrors
+   really make.
 """
 
 from collections.abc import Mapping
@@ -18,7 +19,7 @@ from enum import Enum, StrEnum, auto
 class State(StrEnum):
     """What became of an instance. The values are keys in the command's JSON output."""
 
-    # The next look tries to copy the instance. This state is never reported.
+    # The next round tries to copy the instance. This state is never reported.
     NEW = "new"
     COPIED = "copied"
     # This registry had the instance before the run.
@@ -73,7 +74,8 @@ class ImportTransition:
 Transitions = Mapping[Trigger, ImportTransition]
 
 _S = State
-# The import is responsible for the instance, or has given that up.
+# The states in which the import manages the instance, and those in which it no longer
+# does.
 _MANAGED = (_S.NEW, _S.COPIED, _S.REFUSED)
 _RELEASED = (_S.MOVED, _S.ENDED)
 
@@ -82,7 +84,8 @@ MARKED_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_MANAGED, _S.COPIED),
     # It is reported as "known", but then treated like any other copy.
     Trigger.FOUND_HERE: ImportTransition((_S.NEW,), _S.COPIED),
-    # A new copy may be released before it is read back, which can cause these two.
+    # A new copy may be released before it is read back. So REJECTED and LOST can also
+    # occur in the released states.
     Trigger.REJECTED: ImportTransition(_MANAGED + _RELEASED, _S.REFUSED),
     Trigger.LOST: ImportTransition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
     Trigger.HIDDEN: ImportTransition(_MANAGED, _S.REFUSED),

@@ -43,7 +43,7 @@ _ADVICE: dict[int, str] = {
 
 
 class ApiError(Exception):
-    """The API server has refused, or (``status`` 0) gave no usable answer."""
+    """The API server refused a request, or gave no usable response (``status`` 0)."""
 
     def __init__(self, text: str, status: int = 0, retry_after_s: int = 0) -> None:
         super().__init__(text)
@@ -65,7 +65,7 @@ def path_of(resource: str, namespace: str) -> str:
 
 
 class Api:
-    """One API server. It reads its files again and again, as they are renewed."""
+    """A client for one API server. It rereads the token and CA files, which rotate."""
 
     def __init__(
         self,
@@ -84,7 +84,10 @@ class Api:
         self.identity = hashlib.sha256(self._installation().encode()).hexdigest()[:32]
 
     def _installation(self) -> str:
-        """Not the uid of the ServiceAccount, which changes with each installation."""
+        """Return a text that identifies this installation of the sync.
+
+        It avoids the ServiceAccount's uid, which changes with each reinstallation.
+        """
         with suppress(ValueError, LookupError, OSError):
             payload = base64.urlsafe_b64decode(self._token().split(".")[1] + "==")
             claims = msgspec.json.decode(payload, type=dict)
@@ -120,7 +123,7 @@ class Api:
         query: Mapping[str, str | int] | None = None,
         body: object = None,
     ) -> AsyncIterator[aiohttp.StreamReader]:
-        """Yield the body of a successful answer.
+        """Yield the body of a successful response.
 
         Raises ApiError, also if the caller cannot read or decode that body.
         """
@@ -132,7 +135,7 @@ class Api:
         if token := self._token():
             headers["Authorization"] = f"Bearer {token}"
         self._tls = self._tls or self._read_authority()
-        # Each watch occupies a connection, so their number has no limit.
+        # Each watch occupies a connection, so do not limit the number of connections.
         self._session = self._session or aiohttp.ClientSession(
             connector=Connector(limit=0, ssl=self._tls),
             timeout=aiohttp.ClientTimeout(total=self.answer_s, connect=CONNECT_S),

@@ -1,10 +1,11 @@
-"""The other direction: fills Services with the instances of the registry.
+"""The reverse direction: writes the registry's instances into EndpointSlices.
 
 1. It writes only while the lists of both sides are current.
-2. Slices name the registry that they came from. After that has lost its data, they stay
-   until the service is back, and its other instances had time to register again.
+2. Each slice records the id of the registry that it came from. If that registry loses
+   its data, the slice stays until the service is back, and its other instances had time
+   to register again.
 3. A host name that cannot be resolved keeps its former addresses.
-4. Kubernetes deletes the slices of a deleted Service, as that is their owner.
+4. Kubernetes deletes the slices of a deleted Service, as the Service owns them.
 """
 
 import asyncio
@@ -28,14 +29,14 @@ from registry.sync.target_registry import TargetRegistry
 # The longest and the shortest time between two rounds for one Service.
 RETRY_S, GATHER_S = 2.0, 0.1
 RESOLVE_S, RESOLVE_EACH_S = 2.0, 30.0
-# A few conflicts only mean that the watch has yet to bring our own last write.
+# A few conflicts only mean that the watch has not delivered our own last write yet.
 MAX_CONFLICTS = 5
 
 log = structlog.get_logger()
 
 
 class Resolver:
-    """Remembers the addresses of host names; none for a name that has failed."""
+    """Caches the addresses of host names. A failed lookup gives an empty list."""
 
     def __init__(self, system: SystemResolver) -> None:
         self._system = system
@@ -241,7 +242,10 @@ class Exporter:
 
 
 def _name_for(joined: Joined) -> str | None:
-    """Return the service to follow; empty: delete the slices; None: do nothing."""
+    """Return the name of the service to export.
+
+    An empty name means: delete the slices. None means: do nothing.
+    """
     service, settings = joined.service, joined.settings
     if service is None or service.metadata.deletion_timestamp:
         return None

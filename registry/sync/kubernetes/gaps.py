@@ -1,4 +1,4 @@
-"""The Services whose copies stay for a moment, as a deploy may make them again. Pure.
+"""Keeps a deleted Service's copies for a moment, as a deploy may recreate it.
 
 `kubectl replace --force` and similar commands delete a Service, and create it again.
 Kubernetes then deletes its slices, and makes new ones.
@@ -11,7 +11,10 @@ GAP_S = 10.0
 
 
 class Gaps:
-    """The methods return when to call ``expire``, if at all."""
+    """Tracks the grace period ("gap") of each such Service. Does no I/O.
+
+    The methods return the times at which to call ``expire``.
+    """
 
     def __init__(self) -> None:
         # When each gap ends.
@@ -30,7 +33,10 @@ class Gaps:
         return [self.ends_s[key]]
 
     def note_slice(self, key: Key, now_s: float) -> list[float]:
-        """Note that a listed Service has got a slice. The others follow at once."""
+        """Note that a listed Service has a new slice.
+
+        Its others will follow shortly.
+        """
         if key not in self.ends_s:
             return []
         self.ends_s[key] = min(self.ends_s[key], now_s + MOVE_S)

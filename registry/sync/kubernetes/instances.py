@@ -1,6 +1,7 @@
 """Follows the healthy instances of one service in the registry.
 
-The client's views do not suit: they hide which registry their list is from.
+It cannot use the client library's views, which hide the id of the cluster that a list
+came from.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ _HEADERS = {"Accept-Encoding": "identity", "Connection": "close"}
 
 
 class _Data(msgspec.Struct):
-    """The fields that are needed of all kinds of events."""
+    """The fields that we need, from any kind of event."""
 
     host: str = ""
     port: int = 0
@@ -51,14 +52,14 @@ class OtherInstances:
         self.zones: dict[tuple[str, int], str] = {}
         self.is_current = False
         self.error = ""
-        # The id of the registry's cluster. It changes when that has lost its data.
+        # The id of the registry's cluster. It changes if the cluster loses its data.
         self.registry = ""
-        # When this registry was first seen with an instance.
+        # When this cluster first listed an instance of the service.
         self.known_since_s: float | None = None
 
     async def follow(self, target: TargetRegistry) -> None:
         """Run until cancelled."""
-        # Its own choice of replicas, so that a refused stream delays no other request.
+        # Choose replicas separately, so that a refused stream delays no other request.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
         failures, backoff = 0, Backoff(MIN_PAUSE_S, MAX_PAUSE_S, random.random)
         while True:

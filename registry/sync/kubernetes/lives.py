@@ -1,14 +1,14 @@
-"""Follows the pods in the slices of one Service: how they start, fail and end. Pure.
+"""Follows the pods in the slices of one Service: how they start, fail and end.
 
 1. A terminating pod leaves at once, whatever another slice says of it.
 2. A pod that vanishes without having terminated stays for a moment: the controller
    needs two writes to move it to another slice.
 3. A slice does not say why a pod is not ready. So a new pod counts as starting until it
    is ready, but at most for START_S.
-4. A pod has failed if it was ready, and is not any more although it does not terminate.
-   If it then terminates or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy
-   stays for LINGER_S, and ends in order if the Service is deleted meanwhile. It ends
-   at once if another pod gets its address.
+4. A pod has failed if it stops being ready without terminating. If it then terminates
+   or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy stays for LINGER_S, and
+   is deregistered normally if the Service is deleted meanwhile. It ends at once if
+   another pod gets its address.
 5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
    that vanishes is lost only if it had failed at least EXIT_S before.
 """
@@ -28,7 +28,7 @@ from registry.sync.kubernetes.objects import Slice
 MOVE_S = 0.5
 # The controller waits a second before it replaces a slice that was deleted.
 REPLACE_S = 2.0
-# The sidecars of a Job get so long to stop, by default.
+# By default, the sidecars of a Job get this long to stop.
 EXIT_S = 30.0
 # The deletion of a namespace may wait for its pods before it deletes the Services.
 LINGER_S = 60.0
@@ -36,7 +36,7 @@ NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# So many losses are remembered beyond LINGER_S, as the registry may be away.
+# How many losses are remembered beyond LINGER_S, as the registry may be unreachable.
 MAX_LOSSES = 1_000
 
 
@@ -46,7 +46,7 @@ class Pod(NamedTuple):
     family: str
     host: str
     zone: str
-    # The name, number and application protocol of each.
+    # The name, number and application protocol of each port.
     ports: tuple[tuple[str, int, str], ...]
     is_serving: bool
     is_terminating: bool
@@ -75,12 +75,13 @@ def pods_in(one: Slice | None) -> Iterator[Pod]:
 
 
 class Lives:
-    """The slices of a Service, and what their former states say of its pods."""
+    """A Service's slices, and the history of its pods that follows from them."""
 
     def __init__(self, origin_of: Callable[[Pod], str]) -> None:
         self._origin = origin_of
         self.slices: dict[str, Slice] = {}
-        # By family and uid: in how many slices a pod is. So an event reads one slice.
+        # How many slices contain each pod, by address family and uid. With this, an
+        # event needs to read only one slice.
         self._counts: dict[str, Counter[str]] = {}
         # Pods that have vanished, each with the time at which it leaves.
         self._vanished: dict[Pod, float] = {}
@@ -88,7 +89,7 @@ class Lives:
         self._starting: dict[str, float] = {}
         # By uid: since when a pod has failed.
         self._failed: dict[str, float] = {}
-        # By host: a lost pod as it last was, and the time at which it leaves.
+        # By host: a lost pod's last state, and the time at which its copy is removed.
         self._lingering: dict[str, tuple[Pod, float]] = {}
         # How pods were lost, by their origins.
         self.losses: dict[str, str] = {}
@@ -100,7 +101,7 @@ class Lives:
     def set_slice(
         self, name: str, new: Slice | None, now_s: float, *, is_listed: bool
     ) -> list[float]:
-        """Take the new state of a slice. Return when to call ``expire``, if at all."""
+        """Store a slice's new state. Return the times at which to call ``expire``."""
         pods = list(pods_in(new))
         due_s = self._note_starts(pods, now_s + START_S)
         former = list(pods_in(self.slices.pop(name, None)))
@@ -132,7 +133,7 @@ class Lives:
                 del counts[pod.uid]
 
     def _absent(self, uids: Iterable[str]) -> set[str]:
-        """Return those that are in no slice, and have no copy that stays."""
+        """Return the uids that are in no slice, and have no lingering copy."""
         absent = set(uids)
         for counts in self._counts.values():
             absent = {uid for uid in absent if uid not in counts}
@@ -184,7 +185,8 @@ class Lives:
     def _note_successors(self, pods: list[Pod]) -> None:
         for pod in pods:
             lost, _ = self._lingering.get(pod.host, (None, 0))
-            # Another pod has its address, or it has only moved to this slice.
+            # Another pod has the lost pod's address, or the pod only moved to this
+            # slice.
             if lost and (lost.uid != pod.uid or not pod.is_terminating):
                 del self._lingering[pod.host]
             # A StatefulSet's pod may have the name of the lost one, too.
@@ -197,19 +199,19 @@ class Lives:
             del self.losses[next(iter(self.losses))]
 
     def recall(self, pod: Pod, trouble: str | UnsetType, now_s: float) -> None:
-        """Learn from the copy of a pod what happened before this process began."""
+        """Restore a pod's history from its copy, which predates this process."""
         if not pod.is_serving and trouble in ("", NOT_READY, NEVER_READY):
             self._starting.pop(pod.uid, None)
             if trouble != NEVER_READY:
                 self._failed.setdefault(pod.uid, -inf if trouble else now_s)
 
     def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
-        """Learn the same from a copy that has no pod any more."""
+        """Restore a loss from a copy whose pod is gone."""
         if trouble == NOT_READY:
             self._lose(origin, VANISHED)
 
     def expire(self, now_s: float) -> None:
-        """Forget the vanished pods, the lost ones and the starts whose time is over."""
+        """Forget the vanished, lost and starting pods whose time is over."""
         self._starting = {u: at_s for u, at_s in self._starting.items() if at_s > now_s}
         self._vanished = {p: at_s for p, at_s in self._vanished.items() if at_s > now_s}
         self._lingering = {
@@ -233,7 +235,7 @@ class Lives:
         return [pod for pod in pods if pod.family == family]
 
     def is_starting(self, pod: Pod) -> bool:
-        """True if it was never ready, and may still become so in time."""
+        """True if a pod was never ready, and is still within START_S."""
         return pod.uid in self._starting
 
     def problem(self, pod: Pod) -> str:

@@ -1,8 +1,8 @@
-"""Decides which namespace is listed under each name. Pure.
+"""Decides which namespace is listed under each name. Does no I/O.
 
 1. A name belongs to the namespace for which the registry has reserved it.
-2. Any other name goes to the namespace that its copies come from; else to the one that
-   had it in this process; else to that of the oldest Service. Then it is reserved.
+2. Any other name goes to the first of: the namespace that its copies come from, the one
+   that had it in this process, and that of the oldest Service. Then it is reserved.
 3. If an operator gives a name to another namespace, the former one stays listed until
    the new one has a ready pod. So neither a move nor a typing error leaves a gap.
 """
@@ -35,9 +35,10 @@ class Names:
         wishes: Mapping[str, Collection[str]],
         is_ready: Callable[[str, str], bool],
     ) -> None:
-        """``wishes`` has the namespaces that ask for each name, oldest Service first.
+        """Assign each name to a namespace.
 
-        ``is_ready`` tells if a name would have a ready pod from a namespace.
+        ``wishes`` has the namespaces that ask for each name, oldest Service first.
+        ``is_ready`` returns True if a namespace has a ready pod for a name.
         """
         reserved = self._reserved.owners
         listed = {

@@ -7,7 +7,7 @@ import msgspec
 from registry.state.catalog.outages.declarations import EXPECT
 
 PREFIX = "service-registry/"
-# Also what people write instead of the prefix, so that they can be told.
+# Also matches misspellings of the prefix, so that we can warn about them.
 LIKE_PREFIX = re.compile(r"service[-_.]?registry(\.io)?[/.](?!.*/)", re.I)
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY, MANAGER = "endpointslice.kubernetes.io/managed-by", "service-registry"
@@ -21,7 +21,7 @@ class _Fields(msgspec.Struct, rename="camel", omit_defaults=True, gc=False):
 
 
 class Metadata(_Fields):
-    """Labels and annotations of other programs are dropped, as they can be large."""
+    """An object's metadata, without other programs' large labels and annotations."""
 
     name: str = ""
     namespace: str = ""
@@ -82,7 +82,7 @@ class KubernetesService(_Fields):
 
 
 class Conditions(_Fields):
-    """The state of an endpoint; None: not known."""
+    """The state of an endpoint. None means unknown."""
 
     ready: bool | None = None
     serving: bool | None = None
@@ -90,7 +90,7 @@ class Conditions(_Fields):
 
     @property
     def is_serving(self) -> bool:
-        """``ready`` is the second choice: ``publishNotReadyAddresses`` forces it."""
+        """Prefers ``serving``, as ``publishNotReadyAddresses`` forces ``ready`` on."""
         return self.ready is not False if self.serving is None else self.serving
 
 

@@ -1,4 +1,4 @@
-"""What the labels and annotations of a pod say of its instance. Pure."""
+"""Reads an instance's fields from its pod's labels and annotations. Does no I/O."""
 
 import sys
 from collections.abc import Mapping
@@ -17,14 +17,15 @@ from registry.sync.kubernetes.settings import (
 
 # Labels that count if a pod lacks our own key, in the order in which Istio reads them.
 _VERSIONS = ("app.kubernetes.io/version", "version")
-# So many different results are shared among pods, to save memory.
+# How many distinct results are shared among pods, to save memory.
 _SHARED = 1024
 
 
 class Labels(NamedTuple):
-    """The fields that a pod sets. None leaves a field to the Service."""
+    """The fields that a pod sets. For a field that is None, the Service's applies."""
 
-    # Empty: in doubt. The instance gets none, as that of the Service may be wrong.
+    # Empty if the version is in doubt. The instance then gets no version, as the
+    # Service's may be wrong.
     version: str | None = None
     tags: tuple[str, ...] = ()
     weight: int | None = None
@@ -97,7 +98,7 @@ def _shared(labels: Labels) -> Labels:
 
 
 class PodMetadata(msgspec.Struct, rename="camel", gc=False):
-    """Keeps only ``own`` of the labels and annotations.
+    """A pod's metadata. Labels and annotations are parsed into ``own``, and dropped.
 
     They can be large, and kubectl puts a pod's environment into an annotation.
     """

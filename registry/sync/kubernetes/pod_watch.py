@@ -1,6 +1,6 @@
 """Follows the labels of all pods in some namespaces, for ``--read-pods``.
 
-Its failure is no failure of the source: the slices still say which pods there are.
+If this watch fails, the source still works: the slices still say which pods there are.
 """
 
 from collections.abc import Callable, Iterable
@@ -14,7 +14,7 @@ from registry.sync.source import NOT_READ
 
 
 class PodWatch:
-    """After a failure, the pods keep the labels that they last had."""
+    """Watches pod labels. After a failure, pods keep their last known labels."""
 
     def __init__(
         self,
@@ -23,7 +23,7 @@ class PodWatch:
         on_labels: Callable[[str], None],
         on_state: Callable[[], None],
     ) -> None:
-        """``on_labels`` gets a namespace in which a result of ``labels`` is outdated.
+        """``on_labels`` is called with a namespace in which labels have changed.
 
         An empty namespace stands for all.
         """
@@ -33,8 +33,8 @@ class PodWatch:
         }
         self._on_labels = on_labels
         self._pods: dict[Key, PodMetadata] = {}
-        # The namespaces in which ``labels`` has missed a pod. Elsewhere a new pod costs
-        # no further work, as no slice has it yet.
+        # The namespaces in which ``labels`` was asked for an unknown pod. In the
+        # others, a new pod needs no update, as no slice has it yet.
         self._missed: set[str] = set()
 
     def labels(self, namespace: str, pod: Pod) -> Labels | None:
@@ -51,7 +51,7 @@ class PodWatch:
         return (self.watches.get(namespace) or self.watches[""]).error
 
     def problems(self) -> list[str]:
-        """Return what a person should mend."""
+        """Return the problems that an operator should fix."""
         return [
             f"--read-pods: new pods{f' in the namespace {one}' if one else ''} get no"
             f" version, and no tags or weight of their own: {watch.error}"

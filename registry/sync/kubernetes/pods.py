@@ -1,13 +1,13 @@
-"""Joins a Service and its slices, and makes the copies of its pods. Pure.
+"""Joins a Service and its slices, and builds the copies of its pods. Does no I/O.
 
-The two kinds come by different watches, so either may be ahead. ``lives`` says which
-pods there are.
+Services and slices arrive through different watches, so either may be ahead. ``lives``
+says which pods there are.
 
 1. While a Service has a mistake, its last valid settings hold. If this process has seen
    none, the wrong keys are left out.
 2. If that leaves the name or port in doubt, or a slice lacks the port, ready pods keep
    the copies that they have.
-3. With ``--read-pods`` a third watch brings the pods' labels. A pod that is ahead of
+3. With ``--read-pods`` a third watch brings the pods' labels. A pod that appears before
    its labels waits for them, at most for LABELS_S. Without them its copy is partial: it
    has no version, and replaces an existing copy only if its health has changed.
 """
@@ -31,14 +31,14 @@ from registry.sync.kubernetes.settings import Reading, ServiceSettings, read
 from registry.sync.source_listing import WantedInstance, stored
 from registry.wire.syncs import Copy
 
-# How many ports the metadata names, as its keys are limited.
+# The most ports that go into the metadata, whose number of keys is limited.
 MAX_PORTS = 16
 LABELS_S = 5.0
 _NO_LABELS = Labels()
 
 
 class LabelSource(Protocol):
-    """See PodWatch."""
+    """Provides the labels of pods. ``PodWatch`` implements it."""
 
     def labels(self, namespace: str, pod: Pod) -> Labels | None: ...
 
@@ -65,7 +65,7 @@ class Joined:
         """Without ``pods``, all copies have the fields of the Service."""
         self._sync = sync
         self._pods = pods
-        # By uid: the labels in the copies. A copy may outlast its pod.
+        # By uid: the labels that each pod's copy has. A copy may outlast its pod.
         self._labels: dict[str, Labels] = {}
         # By uid: until when a pod waits for its labels.
         self._waiting: dict[str, float] = {}
@@ -81,7 +81,7 @@ class Joined:
 
     @property
     def listed_name(self) -> str:
-        """The name that its pods have, or probably have, in the registry; or empty."""
+        """The name, or likely name, of its pods in the registry; '' if not listed."""
         if self.settings is not None:
             return "" if self.settings.gets_slices else self.settings.name
         if not (self.service and self.service.spec.selector and self.reading.is_broken):
@@ -90,10 +90,11 @@ class Joined:
         return (about.labels | about.annotations).get(f"{PREFIX}name") or about.name
 
     def set_service(self, service: KubernetesService | None) -> None:
-        """Take the new state of the Service."""
+        """Store the Service's new state."""
         self.service, self.reading = service, read(service) if service else Reading()
         has_selector = service is not None and bool(service.spec.selector)
-        # Kubernetes fills a Service with a selector, so our slices must go.
+        # Once a Service has a selector, Kubernetes fills it, so our slices must be
+        # deleted.
         is_taken_over = has_selector and self.settings and self.settings.gets_slices
         if is_taken_over or not self.reading.is_broken:
             self._last_valid = self.reading.settings
@@ -103,7 +104,7 @@ class Joined:
             self.lives.forget_failures()
 
     def set_slice(self, name: str, new: Slice | None, now_s: float) -> list[float]:
-        """Take the new state of a slice. Return when to call ``expire``, if at all."""
+        """Store a slice's new state. Return the times at which to call ``expire``."""
         self._is_current = False
         due_s = self._await_labels(self.slices.get(name), new, now_s + LABELS_S)
         is_listed = bool(self.listed_name)
@@ -129,7 +130,7 @@ class Joined:
         self._is_current = False
 
     def recall(self, copies: Iterable[Copy], now_s: float) -> None:
-        """Learn from the registry's copies what happened before this process began."""
+        """Restore the pods' history from copies that predate this process."""
         wanted = self.copies().wanted
         pods = {one.service_id: pod for pod, one in wanted.items()}
         origins = {one.origin for one in wanted.values()}
@@ -141,13 +142,13 @@ class Joined:
         self._is_current = False
 
     def expire(self, now_s: float) -> None:
-        """See Lives."""
+        """Forget the pods, and the waits for labels, whose time is over."""
         self.lives.expire(now_s)
         self._waiting = {u: at_s for u, at_s in self._waiting.items() if at_s > now_s}
         self._is_current = False
 
     def copies(self) -> Copies:
-        """Return its copies. Only those of pods that have changed are made again."""
+        """Return the Service's copies, rebuilding only those of changed pods."""
         if not self._is_current and self.service is not None:
             self._copies, self._is_current = self._make(self.service), True
         return self._copies
@@ -176,12 +177,14 @@ class Joined:
                 " Service's targetPort with the names of the pod's ports"
             )
         former, self._labels = self._labels, {}
-        # The pods of a Deployment have the same labels, and get one remark together.
+        # Group pods by their labels, so that a Deployment gets one message, not one per
+        # pod.
         alike: dict[Labels, list[tuple[Pod, int]]] = {}
         for (_, port), pod in by_address.items():
             labels = self._labels_of(service, pod) or former.get(pod.uid, UNKNOWN)
             if labels is UNKNOWN:
-                # The copy of a pod that has failed must say so at once.
+                # A failed pod does not wait for labels: its copy must turn unhealthy
+                # now.
                 may_wait = pod.is_serving or self.lives.is_starting(pod)
                 if may_wait and pod.uid in self._waiting:
                     made.kept.add(self._origin(pod))
@@ -237,20 +240,20 @@ class Joined:
         return WantedInstance.of(self._sync, key, self._origin(pod), body, pod.problem)
 
     def _origin(self, pod: Pod) -> str:
-        """It has the address, as a StatefulSet uses the names of ended pods again."""
+        """Include the address, as a StatefulSet reuses the names of ended pods."""
         assert self.service is not None
         namespace, name = self.service.metadata.key
         return stored(f"pod {namespace}/{pod.name} at {pod.host} of Service {name}")
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the listed port. After a mistake, only the slice may still have it."""
+    """Return the listed port. If the Service lost it, fall back to the slice's."""
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)
     return next(one for one in ports if one.name == settings.port)
 
 
 def service_in(origin: str) -> Key:
-    """Return the Service that an origin names. One that was cut names none."""
+    """Return the Service that an origin names. A truncated origin matches none."""
     namespace = origin.removeprefix("pod ").partition("/")[0]
     return namespace, origin.rpartition(" of Service ")[2]

@@ -1,11 +1,11 @@
-"""Whether the pods behind a port of a Service speak https or gRPC. Pure."""
+"""Works out whether the pods behind a Service's port speak https or gRPC. No I/O."""
 
 from collections.abc import Mapping
 
 from registry.support.names.addresses import HTTPS_PORT, scheme_at
 from registry.sync.kubernetes.objects import Port
 
-# A pod that does not run as root listens at the second one.
+# The usual https ports of a pod. A pod that does not run as root uses 8443.
 _POD_PORTS = (HTTPS_PORT, 8443)
 # Values of appProtocol. Others, such as tcp or grpc, leave the question open.
 _PROTOCOLS = {

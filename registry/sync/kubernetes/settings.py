@@ -1,4 +1,4 @@
-"""What the labels and annotations of a Service ask for. Both count alike. Pure."""
+"""Reads a Service's settings from its labels and annotations alike. Does no I/O."""
 
 import re
 from collections.abc import Mapping, Sized
@@ -29,20 +29,22 @@ _SHORT = {
 }
 # The Helm chart puts this label on a Service of the replicas.
 _OF_CHART = f"{PREFIX}replicas-of"
-# The other half is for what the sync adds.
+# A Service may use half of the metadata limits. The rest is for keys that the sync
+# adds.
 MAX_METADATA_KEYS = limits.MAX_METADATA_KEYS // 2
 MAX_METADATA_BYTES = limits.MAX_METADATA_BYTES // 2
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceSettings:
-    """The valid settings of a Service that takes part."""
+    """The valid settings of a Service that has opted in to the sync."""
 
     # The name in the registry.
     name: str
     # The name of the Service's port; the only port of a Service may have an empty one.
     port: str
-    # True: it gets slices from the registry. False: its pods are listed there.
+    # True if the Service gets slices from the registry. False if its pods are listed in
+    # the registry.
     gets_slices: bool
     # Further fields of the registrations.
     fields: Mapping[str, object]
@@ -53,9 +55,10 @@ class ServiceSettings:
 class Reading:
     """The result of reading a Service."""
 
-    # After a mistake: the valid ones, unless the name or the port is in doubt.
+    # If the Service has a mistake, these are its valid settings, or None if the name or
+    # the port is in doubt.
     settings: ServiceSettings | None = None
-    # True if it seems to take part, but has a mistake.
+    # True if the Service seems to opt in to the sync, but has a mistake.
     is_broken: bool = False
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
@@ -151,7 +154,7 @@ def field_of(key: str, text: str) -> object:
 
 
 def checked_tags(tags: list[str]) -> list[str]:
-    """Raises ValueError if they are too many for one instance."""
+    """Return the tags. Raises ValueError if they exceed an instance's limits."""
     return _small(tags, limits.MAX_TAGS, limits.MAX_TAGS_BYTES)
 
 

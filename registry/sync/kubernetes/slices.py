@@ -1,4 +1,4 @@
-"""Plans the EndpointSlices of a Service that is filled from the registry. Pure."""
+"""Plans the EndpointSlices of a Service that the registry fills. Does no I/O."""
 
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -23,13 +23,14 @@ from registry.sync.kubernetes.settings import ServiceSettings
 from registry.sync.source_listing import unique_name
 
 MAX_ENDPOINTS = 100
-# These annotations let the next writer go on without a file. They hold the name of the
-# service, the id of the registry, and the resolved names as "HOST=IP HOST=IP".
+# These annotations let the next process continue without a state file. They hold the
+# name of the service, the id of the registry, and the resolved names as "HOST=IP
+# HOST=IP".
 FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
 # The controllers of Kubernetes that make slices: from a selector, and from Endpoints.
 SELECTED = "endpointslice-controller.k8s.io"
 MIRRORED = "endpointslicemirroring-controller.k8s.io"
-# A problem has room for so many characters of names.
+# The most characters of object names in one problem's message.
 MAX_NAMED_CHARS = 160
 
 
@@ -39,21 +40,24 @@ class Backend(NamedTuple):
     ip: str
     port: int
     zone: str
-    # As it was registered.
+    # The host as it was registered, which may be a name.
     host: str
 
 
 class Write(NamedTuple):
-    """A request. It fails if the slice has changed since it was read."""
+    """A request to change a slice. It fails if the slice changed since it was read."""
 
     method: str
-    # Empty for a new slice.
+    # The slice's name, or '' for a new slice.
     name: str
     body: Mapping[str, object]
 
 
 def family_of(host: str) -> str | None:
-    """Return IPv4 or IPv6; empty if Kubernetes refuses the address; None for a name."""
+    """Return an address's family, "IPv4" or "IPv6".
+
+    Return '' if Kubernetes refuses the address, and None for a host name.
+    """
     try:
         ip = ipaddress.ip_address(host)
     except ValueError:
@@ -76,7 +80,7 @@ def resolved_in(slices: Iterable[Slice], host: str) -> list[str]:
 def left_over(
     service: KubernetesService, present: Mapping[str, Slice], *, is_filled: bool
 ) -> list[str]:
-    """Return the problem of a Service that has lost its selector, if it has one.
+    """Report the stale slices of a Service whose selector was removed.
 
     Kubernetes keeps its slices and its Endpoints, but no longer updates them. It also
     mirrors these Endpoints into further slices, and makes those again if they are
@@ -93,7 +97,7 @@ def left_over(
     objects, about = [], service.metadata
     if MIRRORED in managers.values() and (names or is_filled):
         objects.append(f"endpoints/{about.name}")
-    for name in names:  # The problem names the others once these are gone.
+    for name in names:  # Any further slices are named once these are deleted.
         if sum(map(len, objects)) < MAX_NAMED_CHARS:
             objects.append(f"endpointslice/{name}")
     if not objects:
@@ -154,7 +158,10 @@ def _content(one: Slice) -> object:
 def _spread(
     stem: str, group: Mapping[str, Backend], present: Mapping[str, Slice]
 ) -> list[tuple[str, list[Backend]]]:
-    """An address stays in its slice: kube-proxy would drop it during a move."""
+    """Assign the backends to slices.
+
+    An address stays in its current slice, as kube-proxy would drop it during a move.
+    """
     left, members = dict(group), dict[str, list[Backend]]()
     for name in sorted(present):
         if name.startswith(stem):
@@ -171,7 +178,10 @@ def _spread(
 def _ports(
     service: KubernetesService, settings: ServiceSettings, registered: int
 ) -> Iterator[Port]:
-    """The chosen port leads to the instance's port, the others to their targetPort."""
+    """Yield a slice's ports.
+
+    The chosen port leads to the instance's port, and the others to their targetPort.
+    """
     for one in service.spec.ports:
         target = one.target_port if isinstance(one.target_port, int) else 0
         number = (registered if one.name == settings.port else 0) or target or one.port
@@ -184,7 +194,7 @@ def _write(service: KubernetesService, new: Slice, former: Slice | None) -> Writ
     body = msgspec.to_builtins(new)
     body |= {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
     body["metadata"] |= {
-        # None of the Service's labels: Argo CD would take the slice for its own.
+        # Do not copy the Service's labels, or Argo CD would claim the slice.
         "labels": {SERVICE_NAME: about.name, MANAGED_BY: MANAGER},
         "ownerReferences": [owner | {"name": about.name, "uid": about.uid}],
     }

@@ -1,7 +1,7 @@
 """Follows the Services and EndpointSlices of some namespaces, or of all.
 
-It watches also those without our label: no selector finds an annotation, or a mistyped
-label, and slices inherit a new label only after a while.
+It also watches the objects without our label: no selector finds an annotation, or a
+mistyped label, and slices inherit a new label only after a while.
 """
 
 import asyncio
@@ -31,7 +31,10 @@ ALL = ""
 
 
 class KubernetesSource(Source):
-    """A namespace that cannot be read keeps its copies, while the others go on."""
+    """The pods of a cluster's Services.
+
+    A namespace that cannot be read keeps its copies, while the others are still synced.
+    """
 
     kind = "kubernetes"
 
@@ -44,15 +47,15 @@ class KubernetesSource(Source):
         *,
         reads_pods: bool = False,
     ) -> None:
-        """No ``namespaces`` stand for all. It writes slices in those ``writable``."""
+        """Empty ``namespaces`` means all. Slices are written only in ``writable``."""
         super().__init__(name)
         self.identity = api.identity
         self._api = api
         self._writable = writable
         self._joined: dict[Key, Joined] = {}
-        # The Services among them that have a label or an annotation of ours.
+        # The Services that have one of our labels or annotations.
         self._marked: dict[Key, KubernetesService] = {}
-        # The registry's copies by their Services, until their namespace can be read.
+        # The registry's copies by Service, held until their namespace can be read.
         self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
         self._gaps = Gaps()
@@ -76,7 +79,6 @@ class KubernetesSource(Source):
         )
 
     async def follow(self) -> None:
-        """See Source."""
         self._is_following = True
         try:
             async with asyncio.TaskGroup() as group:
@@ -94,11 +96,10 @@ class KubernetesSource(Source):
         await self._exporter.run(target)
 
     def recall(self, copies: Iterable[Copy]) -> None:
-        """See Source."""
         self._recalled = _by_service(copies)
 
     def outdates(self, copies: Iterable[Copy]) -> bool:
-        """The slices that it writes count like copies."""
+        """True if an unreadable namespace has copies, or may have our slices."""
         used = {*self._writable, *(service_in(copy.origin)[0] for copy in copies)}
         return not used.isdisjoint(self._errors())
 
@@ -142,7 +143,6 @@ class KubernetesSource(Source):
         self._names.decide(asking, is_ready)
 
     def listing(self) -> SourceListing:
-        """See Source."""
         self._hand_over_recalled()
         errors = self._errors()
         problems = [
@@ -211,7 +211,7 @@ class KubernetesSource(Source):
         }
 
     def _awaits_pods(self, namespace: str) -> str:
-        """The first list waits for the pods' labels, but not if they cannot be read."""
+        """Delay the first list until the pods' labels are read, or reading fails."""
         is_awaited = self._pods and self._pods.error(namespace) == NOT_READ
         return NOT_READ if is_awaited else ""
 
@@ -227,7 +227,7 @@ class KubernetesSource(Source):
     def _on_state(self) -> None:
         errors = self._errors()
         if self.error and NOT_READ in errors.values():
-            return  # The first list has an answer for each namespace.
+            return  # The first list waits until each namespace is read or has failed.
         namespace, error = next(iter(errors.items()), ("", ""))
         if len(errors) == len(self._watches):
             self.failed(error)

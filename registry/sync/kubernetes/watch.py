@@ -17,8 +17,8 @@ from registry.sync.source import NOT_READ
 PAGE = 100
 MAX_PAGES = 10_000
 MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
-# The server is asked to end a watch after this share of our own time limit. That tells
-# a quiet watch from a dead connection.
+# The server is asked to end a watch after this share of our own time limit. That
+# distinguishes a quiet watch from a dead connection.
 WATCH_SHARE = 0.75
 
 
@@ -38,7 +38,7 @@ class _Event(msgspec.Struct):
 
 
 class Watch[T: (KubernetesService, Slice, LabelledPod)]:
-    """After a failure the objects stay as they are, until a new list is complete."""
+    """Lists and watches objects. After a failure, it keeps them until a new list."""
 
     def __init__(
         self,
@@ -48,7 +48,10 @@ class Watch[T: (KubernetesService, Slice, LabelledPod)]:
         on_change: Callable[[T | None, T | None], None],
         on_state: Callable[[], None],
     ) -> None:
-        """``on_change`` gets the former and the new object; ``on_state``: see error."""
+        """``on_change`` is called with the former and the new object.
+
+        ``on_state`` is called whenever ``error`` changes.
+        """
         self._api = api
         self._path = path
         self._decoder: msgspec.json.Decoder[T] = msgspec.json.Decoder(kind)
@@ -72,7 +75,7 @@ class Watch[T: (KubernetesService, Slice, LabelledPod)]:
                 was_gone = False
             except ApiError as error:
                 self._version, retry_after_s = "", error.retry_after_s
-                # It is normal that a version has become too old, but not twice.
+                # One 410 Gone (version too old) is normal. Two in a row are an error.
                 if error.status != HTTPStatus.GONE or was_gone:
                     self._set_error(str(error))
                 was_gone = error.status == HTTPStatus.GONE
