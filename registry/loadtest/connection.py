@@ -1,7 +1,8 @@
-"""One client's kept connection to a cluster, with as little of HTTP as a load needs.
+"""A minimal HTTP client for load tests, with one persistent connection.
 
-aiohttp's client needs more CPU for a request than a replica does, so it would measure
-itself. Nothing is retried here: the drill must know of each request that was sent.
+aiohttp's client needs more CPU for a request than a replica does, so a test would
+measure the client. Nothing is retried here: the drill must account for every request
+that was sent.
 """
 
 import asyncio
@@ -21,10 +22,11 @@ from registry.support.outbound.keepalive import STREAM_DEAD_S, keep_alive
 from registry.wire.reading import decode
 
 TIMEOUT_S = 5.0
-# A replica sends a comment every 15 s. The library waits as long.
+# The stream timeout, as in the client library. A replica sends a comment every 15 s.
 SILENCE_S = 40.0
 MAX_BODY_BYTES = 16 * 1024 * 1024
-# The catalog would keep named callers for days, and later ask for their services.
+# Send no caller name. The catalog would keep a named caller for days, and keep
+# reporting the test services that it asked for.
 _HEADERS = "User-Agent: registry-loadtest\r\nX-Registry-Caller: -\r\n"
 _STATUS = re.compile(rb"http/1\.[01] (\d{3})").match
 _LENGTH = re.compile(rb"\ncontent-length: *(\d+)").search
@@ -64,10 +66,10 @@ class Reply(NamedTuple):
 
 
 class Target:
-    """A cluster's addresses. ``logins`` has the header `Authorization` for each."""
+    """A cluster's URLs. ``logins`` maps each to its `Authorization` header."""
 
     def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
-        # It imports aiohttp, which would slow down the shell's completion.
+        # Imported late: it loads aiohttp, which would slow down shell completion.
         from registry.support.outbound.resolver import SystemResolver
 
         self.logins, self.ca_file = logins, ca_file
@@ -77,7 +79,7 @@ class Target:
 
 
 class Connection:
-    """Begins at the address with this number, and takes the next after a failure.
+    """A connection that starts at URL ``number``, and moves to the next on failure.
 
     One task may use it at a time. ``source`` is the address to connect from.
     """
@@ -95,7 +97,7 @@ class Connection:
 
     @property
     def own_address(self) -> str:
-        """Our end of the open connection."""
+        """The local IP address of the open connection."""
         assert self._streams is not None
         return str(self._streams[1].get_extra_info("sockname")[0])
 
@@ -117,7 +119,7 @@ class Connection:
         """Follow a stream as the library does. Raises Failed if it breaks."""
         headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
         headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
-        # A new stream begins with the lists, unless something on the way buffers it.
+        # A new stream sends the instance lists at once, unless a proxy buffers it.
         parser, silence_s = EventParser(), SILENCE_S if last_id else TIMEOUT_S
         with self._failing():
             async with asyncio.timeout(TIMEOUT_S):
@@ -136,20 +138,20 @@ class Connection:
                     yield event
 
     def close(self, next_number: int | None = None) -> None:
-        """Close it. The next request opens it again."""
+        """Close the connection. The next request opens a new one."""
         if self._streams is not None:
             self._streams[1].transport.abort()
         self._streams = None
         self._number = self._number if next_number is None else next_number
 
     def move(self) -> None:
-        """Go on at the next address."""
+        """Switch to the cluster's next URL."""
         self.close(self._number + 1)
 
     async def _send(
         self, method: str, path: str, headers: str, content: bytes
     ) -> tuple[asyncio.StreamReader, bytes]:
-        """Return the reader of a success, and the headers in lower case."""
+        """Send a request. On 2xx, return the reader and the lower-cased headers."""
         target, url = self._target, self.url
         parts = urlsplit(url)
         if self._streams is None or self._streams[0].at_eof() or self._is_broken():

@@ -9,7 +9,7 @@ from registry.model import TEST_KEY, TEST_VALUE
 from registry.state.catalog.outages.declarations import EXPECT
 
 PREFIX = "loadtest-"
-# With this metadata, the end of an instance is no outage, and no mass expiry.
+# With this metadata, an instance's end counts as neither outage nor mass expiry.
 MARKS = {EXPECT: "0", TEST_KEY: TEST_VALUE}
 # RFC 2544 reserves these addresses for benchmarks.
 HOSTS = IPv4Network("198.18.0.0/15")
@@ -47,7 +47,10 @@ async def remove_all[T](
     things: Iterable[T],
     remove: Callable[[Connection, T], Awaitable[None]],
 ) -> int:
-    """Remove a few at a time, with retries. Return how many are left."""
+    """Call ``remove`` on each thing, a few at a time and with retries.
+
+    Return how many things could not be removed.
+    """
     left, loop = list(things), asyncio.get_running_loop()
     until_s = loop.time() + PATIENCE_S
 

@@ -1,9 +1,9 @@
 """What this replica did in the last minutes, for small graphs without a Prometheus.
 
 Every few seconds a sample is taken: the difference between the counters of the metrics
-now and at the sample before. Samples end at fixed distances on the monotonic clock. One
-that ends late has no numbers, as the replica was paused then. The next has none either:
-the requests that waited during the pause would look like a peak.
+now and at the sample before. Samples end at fixed intervals on the monotonic clock. A
+sample that ends late is left empty, as the replica was paused. So is the next one: the
+requests that waited during the pause would look like a peak.
 """
 
 import asyncio
@@ -18,18 +18,19 @@ from registry.telemetry.metrics import Metrics
 
 EVERY_S = 5
 MAX_SAMPLES = 15 * 60 // EVERY_S
-# A sample that ends later than this has no numbers.
+# A sample that ends more than this late is left empty.
 LATE_S = 1.0
 
 
 class Sample(NamedTuple):
-    """Requests per second, and how long they took. All None: the sample was missed."""
+    """Request rates and latencies. All fields are None if the sample was missed."""
 
     requests: float | None = None
-    # With a 4xx and with a 5xx.
+    # Responses per second with a 4xx status, and with a 5xx status.
     refused: float | None = None
     errors: float | None = None
-    # None also if there was no request. Streams and blocking queries do not count.
+    # Latencies, also None if there was no request. Streams and blocking queries do not
+    # count.
     p50_ms: float | None = None
     p99_ms: float | None = None
 
@@ -120,4 +121,4 @@ def _percentile_ms(counts: Sequence[float], part: float) -> float | None:
             return round((lower_s + (upper_s - lower_s) * rank / count) * 1000, 2)
         rank -= count
         lower_s = upper_s
-    return lower_s * 1000  # or longer
+    return lower_s * 1000  # The percentile lies beyond the last bucket.

@@ -43,8 +43,8 @@ _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}
 
 SHIP_EACH_S = 1.0
 MAX_WAITING = 100_000
-# Lines written before the spool must have taken them. Its queue holds several times as
-# many.
+# After this many lines, wait until the spool has stored them. Its queue holds several
+# times as many.
 MAX_UNSAFE = 2_000
 
 MakeSafe = Callable[[], Awaitable[bool]]
@@ -76,7 +76,7 @@ def write_event(event: CatalogEvent, event_id: str) -> None:
 
 
 class CatalogEventLogger(Listener):
-    """A duty of the leader. On the other replicas it ignores the events.
+    """Logs the catalog's events while this replica leads, and otherwise ignores them.
 
     Not a WorkQueue: events must stay in order, and none may be replaced by a newer one.
     """
@@ -94,7 +94,8 @@ class CatalogEventLogger(Listener):
 
         ``make_safe`` returns True once everything written survives the end of this
         process and of its machine. It is None if the log is not shipped.
-        ``logs_registrations`` is False if the log level hides their lines.
+        ``logs_registrations`` is False if the log level hides the lines about
+        registrations.
         """
         self._logs_registrations = logs_registrations
         self._context = context
@@ -113,7 +114,7 @@ class CatalogEventLogger(Listener):
         machine.log_registrations(is_on=False)
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the events again."""
+        """Do nothing: only followers get snapshots, and a new leader rereads events."""
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
         if events and self._leads:
@@ -165,7 +166,7 @@ class CatalogEventLogger(Listener):
                 self._written_upto = position if is_whole else position - 1
                 self._has_written.set()
                 if unsafe >= MAX_UNSAFE and self._make_safe is not None:
-                    await self._make_safe()  # Its queue would overflow.
+                    await self._make_safe()  # Or the spool's queue would overflow.
                     unsafe = 0
                 if waiting:
                     await self._context.pacer.lane("catalog events").pause()

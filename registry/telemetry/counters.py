@@ -18,13 +18,13 @@ METHODS = frozenset(
 )
 OTHER_METHOD = "other"
 
-# Picks are counted by name for the first services that were picked from. The others are
+# Picks are counted by name only for the first MAX_SERVICES services. The others are
 # counted together, under a name that no service can have.
 MAX_SERVICES = 1_000
 OTHERS = "(others)"
 
-# A background task counts as failing for so long after a failure. One that fails again
-# and again may take a whole interval of health checks until it does.
+# A background task counts as failing for this long after a failure. A task that keeps
+# failing may run for a whole health check interval between its failures.
 TASK_FAILING_S = 300.0
 
 LATENCY_BOUNDS_S = (
@@ -42,7 +42,7 @@ class Latencies:
 
     @property
     def counts(self) -> tuple[int, ...]:
-        """How many latencies each bucket has, the one without an upper bound last."""
+        """The number of latencies in each bucket. The last bucket is unbounded."""
         return tuple(self._counts)
 
     def observe(self, latency_s: float, count: int = 1) -> None:
@@ -105,7 +105,7 @@ class Counters:
         self._task_failed_s = -inf
 
     def _count(self, name: str) -> Counts:
-        # Prometheus needs the 0 to see the first increase.
+        # Start known series at 0, or Prometheus would miss their first increase.
         known = [(value,) for value in KNOWN_VALUES.get(name, ())]
         keys = known if labels_of(name) else [()]
         counts = self.counts[name] = dict.fromkeys(keys, 0)
@@ -210,7 +210,7 @@ class Counters:
         _add(self._no_instance, reason)
 
     def observe_panic(self) -> None:
-        """Count one pick of a cut-off instance because there was no other."""
+        """Count one pick of an ejected instance, because there was no other."""
         _add(self._panic_picks)
 
     def observe_report(self, outcome: str, count: int) -> None:
@@ -244,7 +244,7 @@ MAX_RECENT = 1_000
 
 
 class SyncTimes:
-    """How long the syncs of the log to disk take. Belongs to the event loop."""
+    """Records how long the Raft log's fsyncs take. Use it only on the event loop."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -260,8 +260,8 @@ class SyncTimes:
     def p99_s(self) -> float | None:
         """Return the 99th percentile of the last minutes; None without any sync.
 
-        Of fewer than a hundred syncs it is the second longest: a single slow sync, as
-        on a busy machine at the start, says nothing about the disk.
+        With fewer than a hundred syncs, it returns the second longest: a single slow
+        sync, as on a busy machine at the start, says nothing about the disk.
         """
         since_s = self._now_s() - RECENT_S
         took = sorted(took_s for at_s, took_s in self._recent if at_s >= since_s)

@@ -153,7 +153,7 @@ def bounded(value: object, depth: int = 0) -> object:
 def safe_text(text: str, limit: int = MAX_TEXT_CHARS) -> str:
     """Return a text without secrets, shortened, and fit for UTF-8."""
     length = len(text)
-    # A secret that is cut would not be found, so a little more is looked at.
+    # Redact a little beyond the limit, as a truncated secret would not be recognized.
     text = redact(text[: limit + MAX_SECRET_CHARS])
     if length > limit:
         text = f"{text[:limit]}… ({length} characters)"
@@ -177,7 +177,8 @@ def timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# The cache holds several seconds, because the clocks of the replicas differ.
+# Cache several different seconds, as events carry times from different replicas'
+# clocks.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")
@@ -197,5 +198,5 @@ def _exception_text(exc_info: object) -> str:
         text = "".join(traceback.format_exception(error))
     except Exception:
         return f"<{type(error).__name__}>"
-    # The end is the important part. The beginning belongs to the event loop.
+    # Keep the end of the traceback. Its beginning is only the event loop's frames.
     return safe_text(text[-MAX_TRACEBACK_CHARS:], MAX_TRACEBACK_CHARS)

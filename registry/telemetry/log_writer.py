@@ -59,7 +59,7 @@ class LineWriter:
         self._writing = 0
         self._bytes = 0
         self._dropped = 0
-        # Lines that the stream refused, until a line reports them.
+        # The number of lines that the stream refused, and that are not reported yet.
         self._refused = 0
         # How many lines were ever lost: dropped or refused.
         self.dropped = 0
@@ -72,8 +72,8 @@ class LineWriter:
         with self._changed:
             held = len(self._queue) + self._writing
             full = held >= self._max_lines or self._bytes + len(data) > self._max_bytes
-            # After a loss, all lines are dropped until the loss is reported. So the
-            # report is at the right place.
+            # After a loss, drop all lines until the loss is reported, so that the
+            # report marks the exact place of the gap.
             if self._dropped or (held and full):
                 self._dropped += 1
                 self.dropped += 1
@@ -99,7 +99,7 @@ class LineWriter:
         return not (self._queue or self._writing or self._dropped)
 
     def _is_half_empty(self) -> bool:
-        """Waiting until here lets one line report the whole loss."""
+        """True if half the queue is free, so that one line can report a whole loss."""
         return (
             len(self._queue) <= self._max_lines // 2
             and self._bytes <= self._max_bytes // 2

@@ -105,7 +105,7 @@ def is_written(level: str) -> bool:
 
 
 def dropped_line(lines: int) -> str:
-    """Return the JSON line that reports copies that were lost."""
+    """Return the JSON line that reports lines lost on their way to log shipping."""
     return _sinks[0].numbered(loss(lines))
 
 
@@ -137,14 +137,14 @@ class LineSink:
         *,
         threshold: int = logging.NOTSET,
     ) -> None:
-        """``threshold`` is for ``write_known``. Loggers have checked it before."""
+        """``threshold`` filters ``write_known``. Loggers filter their own events."""
         self._renderer = renderer
         self._put = put
         self.threshold = threshold
         self.copy: Callable[[str], None] | None = None
         # The first part of event ids, random for each process. A random id for each
         # line would take too long.
-        self._life = str(uuid4())[:24]
+        self._id_prefix = str(uuid4())[:24]
         self._numbers = count(1)
 
     def __call__(self, logger: object, method: str, event: EventDict) -> str:
@@ -156,7 +156,7 @@ class LineSink:
         """Write one event; never raises."""
         # There is no place to report a failure of the log.
         with suppress(Exception):
-            self._hand_on(self._renderer.line(event))
+            self._emit(self._renderer.line(event))
 
     def write_known(
         self, level: str, message: str, at_ms: int, fields: dict[str, object]
@@ -165,9 +165,9 @@ class LineSink:
         if _LEVELS[level] >= self.threshold:
             with suppress(Exception):
                 line = self._renderer.known(level, message, at_ms, fields)
-                self._hand_on(line)
+                self._emit(line)
 
-    def _hand_on(self, line: dict[str, object]) -> None:
+    def _emit(self, line: dict[str, object]) -> None:
         if self.copy is None:
             self._put(self._renderer.text(line))
             return
@@ -176,12 +176,12 @@ class LineSink:
         self.copy(text)
 
     def numbered(self, event: EventDict) -> str:
-        """Return an event as a numbered JSON line, like the copies."""
+        """Return an event as a numbered JSON line, as log shipping expects it."""
         return json_line(self._number(self._renderer.line(event)))
 
     def _number(self, line: dict[str, object]) -> dict[str, object]:
         number = next(self._numbers)
-        line.setdefault("event_id", f"{self._life}{number:012x}")
+        line.setdefault("event_id", f"{self._id_prefix}{number:012x}")
         line["seq"] = number
         return line
 

@@ -470,7 +470,7 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
 }  # fmt: skip
 
-# The page begins with these: a question, and the metric that answers it.
+# The reference page begins with these questions, each with the metric that answers it.
 FIRST_QUESTIONS = {
     "Is there a leader?": "registry_raft_is_leader",
     "Does a replica have a problem?": "registry_degraded",

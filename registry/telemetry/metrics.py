@@ -1,4 +1,4 @@
-"""What a scrape shows. Only this module uses prometheus_client.
+"""Builds the response to a Prometheus scrape. Only this module uses prometheus_client.
 
 Numbers are kept as plain values (`counters.py`, and the sources that other parts
 register) and become metrics only when they are scraped. So counting takes no lock, and
@@ -35,7 +35,8 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 # Peers send something at least once a second.
 PEER_SILENT_S = 5.0
-# A scrape cannot pause, so it follows the failovers of only so many services in panic.
+# The most services in panic whose failovers a scrape examines, as it cannot yield to
+# the event loop.
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
@@ -74,7 +75,7 @@ class Metrics(Counters, Collector):
         self._histogram_sources[name] = histogram
 
     def register_settling(self, settle: Callable[[], None]) -> None:
-        """Call ``settle`` before each scrape, to add what it has counted by itself."""
+        """Call ``settle`` before each scrape, to flush counts kept elsewhere."""
         self._settlings.append(settle)
 
     def settle(self) -> None:
@@ -151,14 +152,16 @@ class Metrics(Counters, Collector):
             yield _number("registry_read_replica_has_feeder", bool(view.feeder))
             feeders = {view.feeder: 1} if view.feeder else {}
             yield _family("registry_read_replica_feeder", feeders)
-            return  # It knows the other replicas only from its feeder.
-        readers = [one for one in view.readers if _answers(one)]
+            return  # A read replica knows the other replicas only through its feeder.
+        readers = [one for one in view.readers if _is_responsive(one)]
         yield _number("registry_read_replicas", len(readers))
         fed = sum(one.feeder == view.node_id for one in readers)
         yield _number("registry_read_replicas_fed", fed)
         yield _family("registry_read_replica_lag", _lags(view, readers))
         peers = [m for m in view.members if m.node_id != view.node_id]
-        yield _family("registry_raft_peer_up", {p.node_id: _answers(p) for p in peers})
+        yield _family(
+            "registry_raft_peer_up", {p.node_id: _is_responsive(p) for p in peers}
+        )
         yield _family("registry_raft_peer_lag", _lags(view, peers))
 
 
@@ -167,7 +170,8 @@ async def services_text(
 ) -> bytes:
     """Return the metrics of services in the text format.
 
-    They have thousands of series, and the library cannot pause within a metric.
+    They have thousands of series, and prometheus_client cannot yield to the event loop
+    within a metric.
     """
     parts = []
     for name, (kind, text, *_) in GROUPS[SERVICES].items():
@@ -184,20 +188,20 @@ def _escaped(value: str) -> str:
     return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
-def _answers(peer: MemberView) -> bool:
-    """Tell if a peer was heard lately: a connection outlives one that hangs."""
+def _is_responsive(peer: MemberView) -> bool:
+    """True if a peer has sent a message recently. A hung peer stays connected."""
     age_s = peer.contact_age_s
     return peer.connected and age_s is not None and age_s < PEER_SILENT_S
 
 
 def _lags(view: ClusterView, others: Iterable[MemberView]) -> dict[str, int]:
     # The last known index of a silent replica is old, so its lag would be wrong.
-    lags = {one.node_id: view.lag_of(one) for one in others if _answers(one)}
+    lags = {one.node_id: view.lag_of(one) for one in others if _is_responsive(one)}
     return {node_id: lag for node_id, lag in lags.items() if lag is not None}
 
 
 def _with_errors(requests: Counts) -> Counts:
-    """Add the 0 errors of each route, so that Prometheus sees the first one."""
+    """Add a zero 5xx series for each route, so that Prometheus sees the first error."""
     return {(method, route, "5xx"): 0 for method, route, _ in requests} | requests
 
 

@@ -1,1 +1,1 @@
-"""`registry bench`: plays a platform, and finds how large it may be."""
+"""`registry bench`: simulates many instances, to find how many a cluster can carry."""

@@ -8,10 +8,11 @@ from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 from registry.wire.leaks import Limits
 
-# The doctor and the alerts begin at 80 %, and the load grows by a tenth in a second.
+# Stop when a limit is this full. The doctor and the alerts warn at 80 %, and the load
+# can grow by a tenth in one second.
 MAX_SHARE = 0.7
 TIMEOUT_S = 2.0
-_FILLED = (
+_WATCHED_LIMITS = (
     "memory", "registrations", "services", "registration_bytes", "connections",
     "watchers", "checks",
 )  # fmt: skip
@@ -37,12 +38,12 @@ class Guard:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 status = (await connection.ask("GET", "/cluster")).read(Cluster)
-                # This takes a commit, as a heartbeat does.
+                # A consistent read needs a commit, as a heartbeat does.
                 await connection.ask(
                     "GET", f"/services/{self._service}?consistent=true"
                 )
                 uses = []
-                with suppress(Failed):  # Replicas before 0.6.0 do not say.
+                with suppress(Failed):  # Replicas before 0.6.0 have no /limits.
                     uses = (await connection.ask("GET", "/limits")).read(Limits).limits
         except TimeoutError:
             raise Failed(f"no response within {TIMEOUT_S:g} s, at {url}") from None
@@ -51,7 +52,7 @@ class Guard:
         finally:
             connection.close()
         for use in uses:
-            if use.limit in _FILLED and use.used >= MAX_SHARE * use.maximum > 0:
+            if use.limit in _WATCHED_LIMITS and use.used >= MAX_SHARE * use.maximum > 0:
                 share = f"{use.used / use.maximum:.0%}"
                 raise Ended(
                     "quota", f"a replica's limit on {use.limit} was {share} full"

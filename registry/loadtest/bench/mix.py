@@ -1,9 +1,9 @@
-"""What a run plays, and the part of each of its processes."""
+"""The workload of a run, and how it is divided between the generator's processes."""
 
 from msgspec import Struct
 
 MAX_INSTANCES = 125_000
-# A caller watches so many services, and reports so many calls to each instance.
+# A caller watches CALLED services, and reports CALLS calls to each of their instances.
 CALLED, CALLS = 5, 2
 
 
@@ -18,10 +18,11 @@ class Mix(Struct, frozen=True):
 
 
 class Share(Struct, frozen=True):
-    """The part of a run that one of its ``processes`` plays."""
+    """The part of the workload that one of the ``processes`` generates."""
 
     mix: Mix
-    # Names begin with ``prefix``. The id and the port belong to this run alone.
+    # Service names begin with ``prefix``. ``run_id`` and ``port`` are unique to the
+    # run.
     prefix: str
     run_id: str
     port: int

@@ -1,4 +1,4 @@
-"""The result of a run as one HTML page, which loads nothing and has no script. Pure."""
+"""Renders a run's result as one self-contained HTML page without scripts. No I/O."""
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
@@ -31,7 +31,7 @@ LEGEND = (
 )
 _NAMES = {Series.DELAY: "the generator's own delay", Series.CHECKS: "checks (lateness)"}
 
-# Seconds, and a value.
+# The points of a chart's line, as (seconds, value).
 _Line = Sequence[tuple[float, float]]
 
 
@@ -49,7 +49,7 @@ def step_row(step: Period) -> dict[str, str]:
 
 
 def page(result: Result, described: str) -> str:
-    """Return the page. ``described`` says what the instances have done."""
+    """Return the page. ``described`` is a description of the workload."""
     points = result.timeline
     sizes = {"instances": [(one.at_seconds, one.instances) for one in points]}
     cpu = {"CPU": [(one.at_seconds, one.generator_cpu_pct) for one in points]}
@@ -133,7 +133,7 @@ def _chart(title: str, lines: Mapping[str, _Line], *, is_log: bool = False) -> s
 
 
 def _ticks(highest: float) -> list[float]:
-    """Return up to seven round values, from 0 to at least this one."""
+    """Return up to seven round axis ticks, from 0 to at least ``highest``."""
     unit = 10.0 ** math.floor(math.log10(max(highest, 1) / 6))
     step = next(n * unit for n in (1, 2, 5, 10) if 6 * n * unit >= highest)
     return [n * step for n in range(max(1, math.ceil(highest / step)) + 1)]

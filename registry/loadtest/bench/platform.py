@@ -1,7 +1,8 @@
-"""The clients of one process: instances, and callers that watch and report.
+"""The simulated clients of one process: instances, and callers that watch and report.
 
 Each instance has its own connection and schedule. A latency counts from when its
-request was due, so a cluster that stands still is charged for all that had to wait.
+request was due, so a stall of the cluster shows in every request that it delayed (no
+coordinated omission).
 """
 
 import asyncio
@@ -31,7 +32,7 @@ PER_SERVICE = 5
 # The catalog remembers a bounded number of ended services, and ours must not displace
 # the real ones. Beyond this number, services get more instances.
 MAX_SERVICES = 5_000
-# With this interval, a replica would warn of a shorter lease.
+# The lease is long because a replica warns of a shorter one at this check interval.
 CHECK_EACH_S, CHECKED_TTL_S = 10.0, 45.0
 RETRY_S = 1.0
 _FIRST_SOURCE = IPv4Address("127.64.0.1")
@@ -44,7 +45,7 @@ class _Registered(Struct):
 
 
 class Platform:
-    """Plays every n-th service. Its callers call only these."""
+    """Simulates this process's share of the services. Its callers call only these."""
 
     def __init__(self, target: Target, share: Share) -> None:
         self.target, self.share = target, share
@@ -56,15 +57,18 @@ class Platform:
         self.check_port = 0
         # When each checked instance last got a check, by the path of that check.
         self.checked_s: dict[bytes, float] = {}
-        # The registry tells clients apart by their addresses, and Linux has plenty.
+        # The registry distinguishes clients by address. On Linux, each instance can use
+        # its own loopback address.
         hosts = {urlsplit(url).hostname for url in target.urls}
         self.has_sources = sys.platform == "linux" and hosts == {"127.0.0.1"}
 
     async def grow(self, size: int, within_s: float) -> None:
-        """Start our part of the instances up to this total, spread over some time."""
+        """Start this process's share of ``size`` instances within ``within_s``."""
         share = self.share
         if share.mix.checked_pct and self._server is None:
-            self._server = await asyncio.start_server(self._pass, share.listen_host, 0)
+            self._server = await asyncio.start_server(
+                self._answer_check, share.listen_host, 0
+            )
             self.check_port = self._server.sockets[0].getsockname()[1]
         for number in range(self._size, size):
             if number // PER_SERVICE % share.processes == share.process:
@@ -72,7 +76,7 @@ class Platform:
         self._size = max(self._size, size)
 
     async def stop(self) -> int:
-        """End the load at once, and then each instance. Return how many are left."""
+        """Stop the load, then deregister the instances. Return how many remain."""
 
         async def remove(connection: Connection, instance: _Instance) -> None:
             await instance.stop()
@@ -85,7 +89,7 @@ class Platform:
             self._server.close()
         return left
 
-    async def _pass(
+    async def _answer_check(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with suppress(OSError, EOFError, asyncio.LimitOverrunError):
@@ -110,7 +114,7 @@ class _Instance:
         self._connection = Connection(platform.target, number, self._source)
         self._called: list[_Instance] = []
         self._report: object = None
-        # Held during a request, so that no registration arrives after its removal.
+        # Held during a request, so that a registration cannot overtake the removal.
         self._busy = asyncio.Lock()
         self._tasks = [asyncio.create_task(self._live(random.uniform(0, within_s)))]
 
@@ -126,10 +130,12 @@ class _Instance:
         while not await self._timed(Series.REGISTRATIONS, self._register):
             await asyncio.sleep(RETRY_S)
         mix, instances = self._mix, self._platform.instances
-        # It calls the services that were newest at its start, so each gets its share.
+        # Call the services that were newest at our start, which spreads the callers
+        # evenly.
         first = max(0, self._place // PER_SERVICE + 1 - CALLED) * PER_SERVICE
         self._called = instances[first : first + CALLED * PER_SERVICE]
-        # The series, its request, the mean pause, and whether the pauses are equal.
+        # Each duty: its series, its request, the mean pause, and whether the pauses are
+        # fixed instead of random.
         duties = [
             (Series.HEARTBEATS, self._heartbeat, mix.ttl_seconds * SHARE, True),
             (Series.LOOKUPS, self._look_up, _pause_s(mix.lookups_per_second), False),
@@ -151,15 +157,16 @@ class _Instance:
             await self._timed(series, request, max(due_s, free_s))
             due[next_one] += pause_s * (1 if is_even else random.expovariate(1))
             if series is not Series.LOOKUPS:
-                # A replica may hold a write back. A real client's lookup would not wait
-                # for that, but open another connection.
+                # A replica may delay a write. A real client would not queue a lookup
+                # behind it, but open another connection. So that wait does not count as
+                # latency.
                 free_s = time.monotonic()
 
     async def _timed(
         self, series: Series, request: Callable[[], Awaitable[object]], due_s: float = 0
     ) -> bool:
         if self._platform.is_stopping:
-            await asyncio.Future()  # Until ``stop`` cancels it.
+            await asyncio.Future()  # Block until ``stop`` cancels this task.
         due_s, url = due_s or time.monotonic(), self._connection.url
         async with self._busy:
             try:
@@ -213,7 +220,7 @@ class _Instance:
         path, last_id = f"/events?service={'&service='.join(names)}", ""
         seen: dict[str, object] = {}
         while True:
-            # A stream's first block has what was registered before it began.
+            # A stream begins with the instances that were already registered.
             is_live = False
             try:
                 async for event in connection.events(path, last_id):
@@ -225,7 +232,10 @@ class _Instance:
                 await asyncio.sleep(RETRY_S)
 
     def _see(self, event: Event, seen: dict[str, object], *, is_live: bool) -> None:
-        """Time a new registration. Other changes of an instance repeat its time."""
+        """Record the latency of a new registration's event.
+
+        Later events of the same instance repeat its timestamp, and are skipped.
+        """
         instance = event.decoded(_Registered)
         sent = instance.metadata.get(self._platform.share.run_id)
         is_new, seen[instance.host] = seen.get(instance.host) != sent, sent
@@ -235,7 +245,7 @@ class _Instance:
 
 
 def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
-    """Let the library count successful calls, so that the report is like its own."""
+    """Build a report of successful calls with the client library's own code."""
     tally, first = reporter.Tally(), reporter.FirstTry("ok", status=200)
     for one in called * CALLS:
         address, took_s = host_port(one.host, one.port), random.uniform(0.005, 0.015)
@@ -246,7 +256,10 @@ def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
 
 
 def _is_among(number: int, percent: float) -> bool:
-    """Choose this share of the numbers. The golden ratio follows no service's size."""
+    """True for ``percent`` % of all numbers.
+
+    The golden ratio spreads them evenly, whatever the size of a service.
+    """
     return number * 61.803399 % 100 < percent
 
 

@@ -1,4 +1,4 @@
-"""The results of a run, and what they say about the cluster. Pure."""
+"""The results of a run, and the rules that evaluate them. Does no I/O."""
 
 from typing import Literal
 
@@ -8,21 +8,23 @@ from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 
-# The limit on the p99 of everything but lookups, unless theirs is higher.
+# The p99 limit for everything except lookups. If the lookup limit is higher, that
+# applies instead.
 OTHER_P99_MS = 1_000.0
 BUSY_PCT = 85.0
-# One second's requests show that the cluster suffers if so many fail, or are that slow.
+# Abort at once if, within one second, this share of the requests fails, or this
+# percentile is too slow.
 FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
 
-# What has ended a run. With "size", nothing was missed.
+# Why a run ended. "size" means that it reached the requested size within all limits.
 Limit = Literal["size", "cluster", "quota", "token", "generator", "interrupted"]
-# With these, a run says nothing about the cluster's limit.
+# A run that ended for one of these reasons says nothing about the cluster's limit.
 UNKNOWN: tuple[Limit, ...] = ("token", "generator", "interrupted")
 _OF_TOKEN = ("401", "403", "429")
 
 
 class Ended(Exception):
-    """Ends a run."""
+    """Raised to end a run. ``limit`` says why it ends."""
 
     def __init__(self, limit: Limit, cause: str) -> None:
         super().__init__(cause)
@@ -30,7 +32,7 @@ class Ended(Exception):
 
 
 class Figures(Struct):
-    """One series in one period."""
+    """The rate and latencies of one series in one period."""
 
     per_second: float
     p50_ms: float
@@ -79,7 +81,7 @@ class Result(Struct):
 
 
 def judge_step(tally: Tally, p99_ms: float) -> None:
-    """Raise Ended if a step has missed a limit."""
+    """Raise Ended if a step had failures or exceeded a latency limit."""
     if tally.failures:
         raise blamed(tally, p99_ms, _failed(tally))
     for series in OF_CLUSTER:
@@ -89,7 +91,7 @@ def judge_step(tally: Tally, p99_ms: float) -> None:
 
 
 def judge_second(tally: Tally, p99_ms: float) -> None:
-    """Raise Ended if the cluster suffers, so that real clients do not."""
+    """Raise Ended if one second shows overload, to protect real clients."""
     requests = sum(map(tally.count, OF_CLUSTER))
     if sum(tally.failures.values()) > FAILING_SHARE * requests:
         raise blamed(tally, p99_ms, _failed(tally))
@@ -100,7 +102,7 @@ def judge_second(tally: Tally, p99_ms: float) -> None:
 
 
 def blamed(tally: Tally, p99_ms: float, cause: str) -> Ended:
-    """Blame the cluster only if the generator has kept up."""
+    """Return why the run ends. The cluster is blamed only if the generator kept up."""
     for failure in sorted(tally.failures):
         if failure.startswith(OWN_CAUSES):
             return Ended("generator", f"it had {failure}")
@@ -108,14 +110,14 @@ def blamed(tally: Tally, p99_ms: float, cause: str) -> Ended:
             return Ended("token", failure)
     if (cpu_pct := tally.percentile(Series.CPU, 75)) > BUSY_PCT:
         return Ended("generator", f"a process used {min(cpu_pct, 100):.0f} % of a core")
-    # A latency includes the delay twice: at the request, and at the response.
+    # The generator's own delay counts twice in a latency: on sending and on receiving.
     if 2 * (delay_ms := tally.percentile(Series.DELAY, 99)) > p99_ms:
         return Ended("generator", f"it waited {delay_ms:,.0f} ms for a core")
     return Ended("cluster", cause)
 
 
 def summary(carries: int, size: int, end: Ended) -> str:
-    """Return the sentence that ends a run."""
+    """Return the summary sentence that is printed after a run."""
     carried = f"carries {carries:,} instance{'s' * (carries > 1)}"
     before = f" It carried {carries:,} instances before." if carries else ""
     if end.limit == "size":

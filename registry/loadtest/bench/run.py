@@ -1,4 +1,4 @@
-"""One run: grow to each size, hold it, and judge it, until something ends the run."""
+"""Runs a benchmark: ramps up to each size, holds it, and checks the limits."""
 
 import asyncio
 import random
@@ -20,24 +20,25 @@ from registry.loadtest.bench.worker import STALLED, TICK_S, Worker
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 
-# The instances that start in a second. It is at most a tenth of them, or ``FEW``, so a
-# guard that looks once a second is never far behind.
+# Bounds on the instances started per second. The rate is also capped at a tenth of the
+# current size (but not below ``FEW``), so that the guard, which checks once a second,
+# is never far behind.
 LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
-# The growth is halved if a tenth of the starts take longer.
+# The ramp-up rate is halved if the p90 of registrations exceeds this.
 QUICK_START_MS = 200.0
 MAX_POINTS = 300
 _ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
 
 
 class Plan(Struct, frozen=True):
-    """What to do. Each of the ``sizes`` is held for ``seconds``."""
+    """The parameters of a run. Each of the ``sizes`` is held for ``seconds``."""
 
     mix: Mix
     sizes: Sequence[int]
     seconds: float
     p99_ms: float
     prefix: str
-    # The command that runs ``worker_main.py``, and how often.
+    # The command that runs ``worker_main.py``, and the number of such processes.
     worker_command: Sequence[str]
     processes: int = 1
     check_host: str = ""
@@ -48,7 +49,7 @@ class _Listed(Struct):
 
 
 def steps(first: int, last: int) -> Iterator[int]:
-    """Yield round sizes. Below 10,000 they grow by half or more, as those are quick.
+    """Yield round sizes from ``first`` to ``last``; below 10,000 at least 50 % apart.
 
     >>> list(steps(2_000, 22_000))
     [2000, 3000, 5000, 8000, 10000, 12000, 15000, 20000, 22000]
@@ -66,8 +67,8 @@ def steps(first: int, last: int) -> Iterator[int]:
 def next_growth(added: int, size: int, second: Tally) -> int:
     """Return how many instances to start in the next second.
 
-    A TLS handshake costs as much as minutes of an instance's requests. At a fixed
-    rate, the growth would be the limit, and not the size.
+    A TLS handshake costs as much as minutes of an instance's requests. At a fixed rate,
+    the run would measure the limit of the ramp-up instead of the size.
     """
     is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
     wanted = added + LEAST_ADDED if is_quick else added // 2
@@ -75,7 +76,7 @@ def next_growth(added: int, size: int, second: Tally) -> int:
 
 
 class Bench:
-    """Runs a plan. ``show`` gets each second's figures, and those of each step."""
+    """Runs a plan, and calls ``show`` with the metrics of each second and each step."""
 
     def __init__(
         self,
@@ -91,7 +92,8 @@ class Bench:
         self._size, self._added = 0, LEAST_ADDED
         self._began_s = self._ticked_s = self._point_s = time.monotonic()
         self._point = Tally()
-        # The requests that a pause of the generator has delayed end in later seconds.
+        # The generator's delays in the last seconds. A pause also slows requests that
+        # finish in later seconds.
         self._delays = deque[Tally](maxlen=3)
 
     async def run(self) -> Result:
@@ -122,7 +124,8 @@ class Bench:
         guard = Guard(self._target, f"{prefix}0", before)
         await guard.look()
         run = prefix, secrets.token_hex(4), random.randrange(1_024, 65_536)
-        # A given host may be that of a NAT in front of us.
+        # An explicit check host may be a NAT in front of us, so listen on all
+        # interfaces.
         everywhere = "::" if ":" in own_address else "0.0.0.0"
         hosts = (plan.check_host, everywhere) if plan.check_host else (own_address,) * 2
         for number in range(plan.processes):
@@ -135,7 +138,7 @@ class Bench:
             self._size = min(size, self._size + self._added)
             await self._tick(guard, second := Tally())
             self._added = next_growth(self._added, self._size, second)
-        await self._tick(guard, Tally())  # The last ones have just been started.
+        await self._tick(guard, Tally())  # Give the newest instances a second to start.
         held, began_s, delay = Tally(), self._ticked_s, self._delays[-1]
         try:
             while self._ticked_s < began_s + self._plan.seconds - TICK_S / 2:
@@ -148,7 +151,7 @@ class Bench:
         results.judge_step(held, self._plan.p99_ms)
 
     async def _tick(self, guard: Guard, step: Tally) -> None:
-        """Wait for the next second, and add what it has measured to the step."""
+        """Wait for the next second, and add its measurements to ``step``."""
         plan, tally, since_s = self._plan, Tally(), self._ticked_s
         trouble: Ended | None = None
         try:
@@ -193,7 +196,10 @@ class Bench:
 
 
 async def _free_prefix(connection: Connection, prefix: str) -> str:
-    """Use an earlier run's names again, as the catalog remembers ended services."""
+    """Return a prefix that no running benchmark uses.
+
+    Reuse the names of earlier runs, because the catalog remembers ended services.
+    """
     for letter in string.ascii_lowercase:
         path = f"/services/{prefix}{letter}-0?status=all&consistent=true"
         if not (await connection.ask("GET", path)).read(_Listed).instances:

@@ -1,4 +1,4 @@
-"""What a load generator has measured, in a form that can be added up. Pure."""
+"""A load generator's measurements, as histograms that can be merged. Does no I/O."""
 
 import math
 from collections import Counter
@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-# Each bucket is so much wider than the one before.
+# Each bucket is wider than the previous one by this factor.
 BUCKET_FACTOR = 1.03
 LEAST = 0.01
 
@@ -18,9 +18,9 @@ class Series(StrEnum):
     HEARTBEATS = "heartbeats"
     REPORTS = "reports"
     REGISTRATIONS = "registrations"
-    # From sending a registration until a watcher has it.
+    # The time from sending a registration until a watcher receives its event.
     EVENTS = "events"
-    # How much longer than its interval an instance has waited for a check.
+    # How late a health check is, compared with its interval.
     CHECKS = "checks"
     # The generator's own delay, and each process's CPU in percent of a core.
     DELAY = "delay"
@@ -47,7 +47,7 @@ class Tally(Struct):
         self.failures[cause] = self.failures.get(cause, 0) + 1
 
     def add(self, other: Tally) -> None:
-        """Include another tally."""
+        """Merge another tally into this one."""
         for series, more in other.buckets.items():
             self.buckets[series] = Counter(self.buckets.get(series)) + Counter(more)
         self.failures = Counter(self.failures) + Counter(other.failures)
@@ -57,7 +57,7 @@ class Tally(Struct):
         return sum(self.buckets.get(series, {}).values())
 
     def percentile(self, series: Series, percent: float) -> float:
-        """Return a value that is up to 3 % too high; 0 without measurements."""
+        """Return a percentile, up to 3 % too high, or 0 without measurements."""
         left = self.count(series) * percent / 100
         for bucket, count in sorted(self.buckets.get(series, {}).items()):
             if (left := left - count) <= 0:

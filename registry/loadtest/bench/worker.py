@@ -1,4 +1,4 @@
-"""The handle of a process of the load generator (``worker_main.py``).
+"""The parent's interface to one load generator process (``worker_main.py``).
 
 The parent sends an order each second, and gets the tally since the last one. When the
 orders end, the process removes its instances. So it also does that if its parent is
@@ -16,9 +16,9 @@ from registry.loadtest.bench.tally import Tally
 from registry.loadtest.connection import Failed, Target
 
 TICK_S = 1.0
-# Either side gives the other up after this time.
+# Parent and worker each give up if the other is silent for this long.
 SILENCE_S = 15.0
-# Instances that are not removed by then expire instead.
+# The time allowed for cleanup. Instances that are left after it expire instead.
 CLEANUP_S = 300.0
 MAX_LINE_BYTES = 1024 * 1024
 STALLED = "a process of the load generator has ended or stalled"
@@ -26,7 +26,7 @@ MODULE = "registry.loadtest.bench.worker_main"
 
 
 class Order(msgspec.Struct):
-    """The size of the whole platform, and the present token."""
+    """The parent's order to a worker: the total size, and the current tokens."""
 
     size: int
     share: Share
@@ -45,7 +45,7 @@ class Worker:
 
     @classmethod
     async def start(cls, command: Sequence[str], share: Share) -> Worker:
-        """Run ``MODULE``. It gets no Ctrl-C, as it must clean up."""
+        """Start ``MODULE`` in its own session, so Ctrl-C cannot skip its cleanup."""
         process = await asyncio.create_subprocess_exec(
             *command,
             stdin=asyncio.subprocess.PIPE,
@@ -56,7 +56,7 @@ class Worker:
         return cls(process, share)
 
     async def tick(self, size: int, target: Target) -> Tally:
-        """Let it grow to this size. Raises Failed."""
+        """Order the worker to grow to ``size``, and return its tally. Raises Failed."""
         order = Order(size, self._share, dict(target.logins), target.ca_file)
         try:
             self._orders.write(msgspec.json.encode(order) + b"\n")
@@ -67,7 +67,7 @@ class Worker:
             raise Failed(STALLED) from None
 
     async def stop(self) -> bool:
-        """Wait for its cleanup. True if nothing is left."""
+        """Wait for the worker's cleanup. Return True if it left no instance behind."""
         self._orders.close()
         with suppress(TimeoutError):
             await asyncio.wait_for(self._process.wait(), CLEANUP_S)

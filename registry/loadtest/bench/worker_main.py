@@ -39,7 +39,8 @@ async def _work() -> int:
                 busy = (time.process_time() - cpu_s) / (time.monotonic() - at_s)
                 platform.tally.record(Series.CPU, 100 * busy)
             cpu_s, at_s = time.process_time(), time.monotonic()
-            # After a pause, slow responses and this order may come before its timer.
+            # Record the delay now: after a pause, slow responses and this order may be
+            # handled before the meter's timer fires.
             meter.look()
             platform.target.logins = order.logins
             tally, platform.tally = platform.tally, Tally()
@@ -63,7 +64,8 @@ class _DelayMeter:
             self.look()
 
     def look(self) -> None:
-        # After a pause, each look that was missed counts, as each request does.
+        # After a pause, record every missed sample, just as every delayed request
+        # counts.
         while (late_s := time.monotonic() - self._due_s) >= 0:
             self._platform.tally.record(Series.DELAY, 1_000 * late_s)
             self._due_s += LOOK_S
@@ -74,6 +76,7 @@ if __name__ == "__main__":
     for files in (_MACOS_FILES, most):
         with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (files, most))
-    # A full collection of many clients would look like a pause of the cluster.
+    # Make full garbage collections rare: with many clients, one would look like a stall
+    # of the cluster.
     gc.set_threshold(700, 10, 1_000)
     sys.exit(uvloop.run(_work(), loop_factory=RepairedUvloop))

@@ -1,1 +1,1 @@
-"""`registry drill`: uses a cluster during faults, and judges what it promised."""
+"""`registry drill`: uses a cluster during faults, and checks its guarantees."""

@@ -1,7 +1,7 @@
 """The drill's clients, which write, read, watch and hold leases at a steady rate.
 
 There is one of each kind for every address, and at least three. So a replica that hangs
-stops only some of them, and the pause of writes is the cluster's own.
+stops only some of them, and a measured pause in writes is a pause of the whole cluster.
 """
 
 import asyncio
@@ -27,18 +27,18 @@ from registry.wire.cluster import Cluster
 from registry.wire.explanations import History
 
 WRITES_PER_S, LOOKUPS_PER_S, READS_PER_S, LOOKS_PER_S = 20, 20, 10, 10
-# So many of the written registrations exist at a time. They get no heartbeats.
+# The writers keep KEPT registrations at a time. These get no heartbeats.
 KEPT, KEPT_TTL_S = 100, 120.0
-# Their heartbeats are 0.8 to 8 s apart, so a lease that ends a little early shows.
+# The leases get heartbeats 0.8 to 8 s apart, so even a slightly early expiry shows.
 LEASES, LEASE_TTL_S, LONGEST_PAUSE_S = 10, 10.0, 8.0
 # A lookup is tried at each address, as a client library does.
 LOOKUP_TIMEOUT_S = 2.0
-# A client returns to its own address so often, as that replica may be back.
+# A client returns to its original address this often, as that replica may be back.
 RETURN_S = 2.0
 RETRY_S = 0.2
-# No fault explains these.
+# Statuses that no fault explains, so they end the drill.
 _FATAL = (403, 429, 507)
-# An ingress without endpoints may send a 404, too.
+# Match the error code too, as an ingress without endpoints may also send a 404.
 _UNKNOWN_ID = f"404 {UnknownServiceId.code}"
 
 
@@ -50,7 +50,7 @@ class _Listed(Struct):
 
 
 class Clients:
-    """Tells the judges and ``faults`` what happens."""
+    """Runs the clients, and reports what they see to the judges and to ``faults``."""
 
     def __init__(self, target: Target, prefix: str, first: Cluster) -> None:
         self._target = target
@@ -65,7 +65,8 @@ class Clients:
         self._written_s = 0.0
         self._has_written = asyncio.Event()
         self._is_stopping = False
-        # For each watcher: the index that it has, and the writes that it lacks.
+        # For each watcher: the index that it has reached, and the writes it has not
+        # seen.
         self._watched = [0 for _ in self._lanes]
         self._unseen = [deque[tuple[int, float]](maxlen=KEPT) for _ in self._lanes]
         self._workers: list[asyncio.Task[None]] = []
@@ -77,7 +78,7 @@ class Clients:
 
     @property
     def are_current(self) -> bool:
-        """True if writes pass, and no watcher lags."""
+        """True if writes succeed, and no watcher lags."""
         oldest = [unseen[0][1] for unseen in self._unseen if unseen]
         is_writing = self.writes.acknowledged > 0
         return is_writing and self.now_s() - min([self._written_s, *oldest]) < RETURN_S
@@ -88,7 +89,11 @@ class Clients:
         self._watchers = [asyncio.create_task(self._watch(n)) for n in self._lanes]
 
     async def stop(self) -> None:
-        """Stop all clients. A request ends first, so that it is judged and removed."""
+        """Stop all clients.
+
+        Requests in flight finish first, so that their writes are checked and cleaned
+        up.
+        """
         now_s, self._is_stopping = self.now_s(), True
         self.faults.felt("write_pause_seconds", now_s - self._written_s, now_s)
         for unseen in filter(None, self._unseen):
@@ -178,8 +183,8 @@ class Clients:
         self._has_written.set()
 
     async def _read_after_write(self, connection: Connection) -> None:
-        """A replica is most likely to lack a write right after it."""
-        # In step with the writers, it would always follow a write at the same replica.
+        """Read right after a write, when a replica is most likely to lack it."""
+        # Add jitter, or the read would always follow a write at the same replica.
         await asyncio.sleep(random.uniform(0, len(self._lanes) / WRITES_PER_S))
         if not self._is_stopping:
             self._has_written.clear()
@@ -206,7 +211,7 @@ class Clients:
             reply = await connection.ask("GET", "/cluster", timeout_s=LOOKUP_TIMEOUT_S)
             self.faults.seen(reply.read(Cluster), self.now_s())
         except Failed as error:
-            # A refusal comes from a replica that works.
+            # A 4xx comes from a working replica, so it is no sign of a fault.
             if error.status // 100 == 4:
                 raise
             self.faults.trouble(f"{url} did not respond", self.now_s())
@@ -227,7 +232,7 @@ class Clients:
         self.leases.renewed(service_id, index, sent_s)
 
     async def _read_expiries(self, connection: Connection, query: str = "") -> None:
-        """The next heartbeat revives an expired instance, but the history keeps it."""
+        """Find expiries in the history, as the next heartbeat revives the instance."""
         reply = await connection.ask("GET", f"/services/{self._leased}/history{query}")
         for line in reply.read(History).history:
             if kind_of(line.cause) is CauseKind.LEASE_EXPIRED:
@@ -239,7 +244,8 @@ class Clients:
         while True:
             with suppress(Failed):
                 async for event in connection.events(path, last_id):
-                    if event.kind == "age":  # Its replica hears no leader.
+                    # This replica has lost contact with the leader.
+                    if event.kind == "age":
                         connection.move()
                     last_id = event.id or last_id
                     self._watched[lane] = int(last_id.rpartition("-")[2] or 0)
@@ -250,7 +256,7 @@ class Clients:
 
 
 async def _register(connection: Connection, name: str, n: int, ttl_s: float) -> int:
-    # A replica would warn of an address that several services share.
+    # Use one port per service: a replica warns if services share an address.
     host, port = str(HOSTS[n % HOSTS.num_addresses]), 1 + crc32(name.encode()) % 65_535
     body = registration(name, f"{name}-{n}", host, port, ttl_s)
     return (await connection.ask("POST", "/register", body)).log_index

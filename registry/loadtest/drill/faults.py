@@ -1,7 +1,8 @@
-"""Finds out when a fault begins and ends, and what clients have felt of it. Pure.
+"""Detects when a fault begins and ends, and records its effects on clients. No I/O.
 
 A fault begins with the first sign of trouble. It ends when all replicas are back: there
-was no sign for some time, and each has applied what was written until the last sign.
+was no sign for some time, and each replica has applied everything written up to the
+last sign.
 """
 
 from collections import deque
@@ -13,12 +14,13 @@ from registry.support.wording.enumerations import listed
 from registry.wire.cluster import LEADER_SILENT, Cluster
 
 QUIET_S = 3.0
-# A leader that stops hands over first, and then looks well while its clients leave.
-# systemd and Kubernetes give it so long.
+# A stopping leader hands over first, and then looks healthy while its clients leave.
+# systemd and Kubernetes allow it this long.
 STOP_S = 30.0
-# Followers hear each other once a second.
+# A member counts as away after this much silence. Followers send each other a message
+# every second.
 SILENT_MS = 3_000
-# Clients may feel a fault so much earlier than the drill sees it.
+# Effects up to this long before the first sign also count towards a fault.
 BEFORE_S = 1.0
 MAX_SIGNS = 5
 _NOT_BACK = {LEADER_SILENT, "lagging", "joining"}
@@ -27,7 +29,7 @@ Effect = Literal["write_pause_seconds", "failed_lookups", "watcher_delay_seconds
 
 
 class Fault(Struct):
-    """One fault. ``seconds`` is the time until all replicas were back, if they were."""
+    """One fault. ``seconds`` is the time until all replicas were back, or None."""
 
     at_seconds: float
     signs: list[str]
@@ -37,7 +39,7 @@ class Fault(Struct):
     watcher_delay_seconds: float = 0.0
 
     def add(self, effect: Effect, value: float) -> None:
-        """Count a failed lookup, or keep the longest time."""
+        """Count a failed lookup, or update the maximum of a duration."""
         if effect == "failed_lookups":
             self.failed_lookups += 1
         else:
@@ -57,7 +59,7 @@ class Faults:
         self._recent: deque[tuple[float, Effect, float]] = deque()
         self._sign_s, self._sign_index = 0.0, 0
         self._applied: dict[str, int] = {}
-        # In the current fault: the replicas that have lost the lead, or were away.
+        # The replicas that lost leadership, and those that were away, in this fault.
         self._replaced: set[str | None] = set()
         self._away: set[str] = set()
 
@@ -80,7 +82,7 @@ class Faults:
         self.last_sign, self._sign_s, self._sign_index = sign, now_s, self.status.index
 
     def seen(self, status: Cluster, now_s: float) -> None:
-        """Judge one replica's view of the cluster."""
+        """Update the fault from one replica's view of the cluster."""
         if status.leader and status.term > self.status.term:
             old, new = self.status.leader, status.leader
             how = "was elected again" if new == old else f"took the lead from {old}"
@@ -89,7 +91,8 @@ class Faults:
         if status.leader and status.term >= self.status.term:
             self.status = status
         if sign := sign_in(status):
-            if status.node_id in self._away:  # It has yet to hear of the others.
+            # It has just returned, and has not heard from the others yet.
+            if status.node_id in self._away:
                 sign = f"{status.node_id} was away"
             elif 2 * len(away := _away_in(status)) < len(status.members):
                 self._away.update(away)
@@ -109,8 +112,8 @@ class Faults:
 
 
 def sign_in(status: Cluster) -> str:
-    """Say why not all replicas are there; empty if they are."""
-    # Such a replica's view of the others says nothing about them.
+    """Describe a sign of a fault in this status, or return '' if there is none."""
+    # A replica that is behind or isolated has no reliable view of the others.
     if not status.caught_up:
         return f"{status.node_id} was away"
     if 2 * len(away := _away_in(status)) >= len(status.members):

@@ -1,20 +1,16 @@
-"""Finds broken promises in what a cluster has responded. Pure.
-
-A request without a response may take effect at any later time, so it proves nothing.
-Each registration therefore has a new id, and only acknowledged writes are judged.
-"""
+"""Checks a cluster's responses for violations of its guarantees. Does no I/O."""
 
 from collections import deque
 from collections.abc import Collection
 from typing import NamedTuple
 
-# Two clocks may differ in their rate, so only this share of a lease is certain.
+# Clock rates may differ, so rely on a lease for only this share of its TTL.
 SURE_SHARE = 0.95
 KEPT_RENEWALS = 100
 
 
 class Expected(NamedTuple):
-    """What a consistent read must show, by the writes before it was sent."""
+    """What a consistent read must and may list, given the writes sent before it."""
 
     present: frozenset[int]
     possible: frozenset[int]
@@ -22,10 +18,10 @@ class Expected(NamedTuple):
 
 
 class Writes:
-    """Judges numbered registrations, which last for ``ttl_s``, by consistent reads.
+    """Checks consistent reads against numbered registrations that last ``ttl_s``.
 
-    A write that a read has missed is *lost* if its last read has missed it, too.
-    Otherwise the earlier read was *stale*.
+    A write that some read missed is *lost* if the latest read missed it, too. Otherwise
+    the earlier read was *stale*.
     """
 
     def __init__(self, ttl_s: float) -> None:
@@ -34,7 +30,8 @@ class Writes:
         # The acknowledged registrations, oldest first, and when each was sent.
         self.present: dict[int, float] = {}
         self._unknown: set[int] = set()
-        # By number and kind of write: whether the last read has missed it.
+        # The writes that a read has missed, by number and kind. The value is True if
+        # the latest read missed the write, too.
         self._missed: dict[tuple[int, str], bool] = {}
         self.acknowledged = self.reads = 0
 
@@ -67,7 +64,7 @@ class Writes:
         return Expected(present, present | self._unknown, self._next_number + 1)
 
     def read(self, expected: Expected, listed: set[int], now_s: float) -> None:
-        """Judge the numbers that the read has listed."""
+        """Check the registration numbers that a consistent read has listed."""
         self.reads += 1
         for number in expected.present & self.present.keys():
             if now_s < self.present[number] + self._sure_s:
@@ -78,7 +75,7 @@ class Writes:
                 self._note(number, "removal", is_missed=number in removed)
 
     def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
-        """Return the writes that were lost, or else those that stale reads missed."""
+        """Return the lost writes if ``is_lost``, else those that stale reads missed."""
         return [write for write, lost in self._missed.items() if lost == is_lost]
 
     def _note(self, number: int, kind: str, *, is_missed: bool) -> None:
@@ -87,7 +84,7 @@ class Writes:
 
 
 class Leases:
-    """Judges expiries by the renewals that stand before them in the log."""
+    """Detects early expiries by comparing each with the renewals logged before it."""
 
     def __init__(self, ids: Collection[str], ttl_s: float) -> None:
         self._sure_s = ttl_s * SURE_SHARE
@@ -96,7 +93,7 @@ class Leases:
             one: deque[tuple[int, float]](maxlen=KEPT_RENEWALS) for one in ids
         }
         self._judged: set[tuple[str, int]] = set()
-        # The id, and the most time that can have passed since its renewal.
+        # Early expiries: the id, and an upper bound on the time since its renewal.
         self.early: list[tuple[str, float]] = []
         self.lost: list[str] = []
         self.renewals = 0

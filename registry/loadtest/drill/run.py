@@ -14,29 +14,29 @@ from registry.loadtest.drill.clients import LEASE_TTL_S, Clients
 from registry.loadtest.drill.faults import Fault
 from registry.wire.cluster import Cluster
 
-# The clients run for this time before a command is, so that there is something to lose.
+# The clients run this long before the first fault, so that there are writes to lose.
 WARM_UP_S = 2.0
-# After its command has ended, a fault must show within this time.
+# A fault must become visible within this time after the command has ended.
 SHOWS_S = 30.0
 LOOK_S = 0.1
 MAX_EXAMPLES = 10
-# No shell and no option parser gives such a name a meaning.
+# Matches names that have no special meaning to a shell or an option parser.
 _IS_PLAIN = re.compile(r"[A-Za-z0-9:][A-Za-z0-9._:-]*").fullmatch
 
 
 class Plan(Struct, frozen=True):
-    """It ends after so many ``faults``, or so many ``seconds``."""
+    """The parameters of a drill. It ends after ``faults`` faults, or ``seconds``."""
 
     prefix: str
     faults: float
     seconds: float
-    # How long a command may run, and how long the replicas may then need.
+    # The timeout for the command, and then for the replicas to recover.
     patience_s: float
     command: Sequence[str] = ()
 
 
 class Findings(Struct):
-    """The broken promises of one kind."""
+    """The violations of one guarantee."""
 
     count: int
     examples: list[str]
@@ -149,7 +149,7 @@ class Drill:
                 process.terminate()
 
     async def _wait(self, is_done: Callable[[], bool], seconds: float = 1e9) -> bool:
-        """Return False if the time is over first, or the user has stopped the drill."""
+        """Wait for ``is_done``. Return False on timeout, or if the user interrupts."""
         clients = self._clients
         until_s = clients.now_s() + seconds
         while not is_done():

@@ -16,7 +16,7 @@ from registry.telemetry.sinks.spool import Mark, Spool, batch
 SYNC_EACH_S = 1.0
 MAX_IN_MEMORY = 10_000
 MAX_BYTES_IN_MEMORY = 8 * 1024 * 1024
-BROUGHT_AT_ONCE = 100
+MOVED_AT_ONCE = 100
 
 
 class Backlog:
@@ -67,7 +67,7 @@ class Backlog:
     def sync(self) -> bool:
         """Sync all lines to disk; return False if some are only in memory."""
         self._synced_s = self._now_s()
-        # Checked first: lines that reach the disk in the meantime may not be synced.
+        # Check this before the sync, as lines moved to disk meanwhile may miss it.
         is_on_disk = not self._kept
         try:
             self._spool.sync()
@@ -78,7 +78,7 @@ class Backlog:
     def read(self, max_count: int, max_bytes: int) -> list[bytes]:
         """Return the oldest lines, at least one if there is any."""
         if self._kept and not self.disk_error:
-            self._bring_to_disk()
+            self._move_to_disk()
         records = self._spool.read(max_count, max_bytes)
         self._ends = [record.end for record in records]
         if records:
@@ -86,13 +86,13 @@ class Backlog:
         with self._lock:
             return batch(self._kept, len, max_count, max_bytes)
 
-    def _bring_to_disk(self) -> None:
+    def _move_to_disk(self) -> None:
         """Move the lines in memory to the disk, which works again."""
         with self._lock:
             while self._kept:
                 # A few at a time, because the spool makes room for all before it
                 # writes.
-                lines = list(islice(self._kept, BROUGHT_AT_ONCE))
+                lines = list(islice(self._kept, MOVED_AT_ONCE))
                 try:
                     self._spool.append(lines)
                 except OSError as error:

@@ -32,8 +32,8 @@ service LogService {{
 }}
 """
 
-# Users with a password have no roles in projects that were set up before 0.7.0, and
-# scripts may generate this file again.
+# The model for password logins. Such users have no roles in projects that were set up
+# before 0.7.0, and scripts may generate this file again.
 _MODEL_WITHOUT_ROLES = f"""\
 @path: '/odata/v4/logs'
 @requires: 'authenticated-user'

@@ -1,7 +1,7 @@
 """Sends the backlog to the sink in batches, and decides what to send next, and when.
 
 This has neither a thread nor a clock: the caller waits for as long as ``step`` says.
-The answer to a batch decides what follows:
+The response to a batch decides what follows:
 
     accepted      forget the batch; the next one may be larger
     Unavailable   wait, longer each time; then send half of it, as the sink may be slow
@@ -12,7 +12,7 @@ An entry that is refused alone is only at fault if the sink accepts others. So t
 entries after it are tried first. They are sent again later, which does no harm. Once
 another one was accepted and the entry is refused again, it goes to the dead letters. So
 no entry is lost if the table lacks a column, or if the database behind the server is
-down. An error of the server (HTTP 500) must repeat several times in this way.
+down. With a server error (HTTP 500), this must happen several times.
 """
 
 from collections.abc import Callable
@@ -65,14 +65,15 @@ class DeadLetters:
 FIRST_ENTRIES = 50
 MAX_ENTRIES = 500
 MAX_BYTES = 256 * 1024
-# The pause after a batch that is not full: a request costs as much as many lines.
+# The pause after a batch that is not full, so that lines can gather. The overhead of
+# one request equals that of many lines.
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 5.0
 # The pause after an error that an operator must solve.
 PAUSE_FOR_OPERATOR_S = 30.0
 
-# Shorter failures are counted, but not logged.
+# A failure is logged only once it has lasted this long. Shorter ones are only counted.
 LOGGED_AFTER_S = 3.0
 # An entry with a server error is given up after this many refusals in a row, if others
 # were accepted in between.
@@ -109,11 +110,13 @@ class Delivery:
         self._random = random
         self._max_entries = FIRST_ENTRIES
         self._backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S, self._random)
-        # One of the first so many entries was refused; 0 if there is no such refusal.
+        # While bisecting: the refused entry is among this many first entries. Otherwise
+        # 0.
         self._suspects = 0
         # The sink accepted something since the last refusal.
         self._accepts_others = False
-        # Failed tries of single entries since the last success; 0: try no other entry.
+        # Failed sends of single entries since the last success. While this is 0, no
+        # other entry is tried.
         self._tried = 0
         # How often the first entry was refused although others were accepted.
         self._blamed = 0
@@ -163,7 +166,7 @@ class Delivery:
         return Next(0.0 if is_full or len(batch) < len(lines) else GATHER_S)
 
     def note_defect(self, error: Exception) -> None:
-        """Take note that ``step`` raised, so that nothing was delivered."""
+        """Record that ``step`` raised an unexpected error, and delivered nothing."""
         if not self.last_error:
             self.failing_since_s = self._wall_s()
         self.last_error = f"internal error: {type(error).__name__}: {error}"
@@ -173,7 +176,7 @@ class Delivery:
         self.sent += count
         self._blamed = 0
         self._suspects = max(0, self._suspects - count)
-        # Slowly, so that only few batches are larger than the sink accepts.
+        # Grow slowly, so that few batches are larger than the sink accepts.
         self._max_entries = min(
             MAX_ENTRIES, self._max_entries + self._max_entries // 8 + 1
         )
@@ -235,7 +238,8 @@ class Delivery:
         is_long = self._wall_s() - self.failing_since_s >= LOGGED_AFTER_S
         is_new = not self._is_logged or (self.is_login_refused and not was_refused)
         if is_new and (is_long or needs_operator):
-            # This line also gives a lone refused entry another one to be compared with.
+            # This log line is shipped too, so a lone refused entry gets a second entry
+            # to be compared with.
             log.warning("Log sink takes nothing", reason=self.last_error)
             self._is_logged = True
         pause_s = self._backoff.next_s()

@@ -1,7 +1,7 @@
 """A log line as a row of the log table.
 
 Values that are too long for their column are cut, so that the table does not refuse the
-row: a line with a long traceback is the one that is needed.
+row: lines with long tracebacks are the ones that matter most.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 import orjson
 
-# In UTF-16 units, as HANA and JavaScript count.
+# The column widths, in UTF-16 code units, as HANA and JavaScript count them.
 MAX_CHARS = {
     "event_id": 36,
     "level": 16,

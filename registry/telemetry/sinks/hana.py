@@ -8,11 +8,11 @@ hdbcli is SAP's own driver. These rules keep each entry in the table exactly onc
 - After any error that is not about the data, the connection is closed and the whole
   batch is sent again. The UPSERT overwrites what was stored.
 - A connection has one cursor, which is never closed before it. While a cursor is closed
-  or freed, the driver waits for the server's answer and holds the interpreter's lock,
+  or freed, the driver waits for the server's response and holds the interpreter's lock,
   so a server that hangs would stop the replica. (It releases the lock in all other
   calls. The tests' emulator runs in the same process, and hangs if that changes.)
-- The driver trusts the server: some invalid answers crash the process. So the server's
-  certificate is always checked, except where plaintext is allowed.
+- The driver trusts the server: some invalid responses crash the process. So the
+  server's certificate is always checked, except where plaintext is allowed.
 - A connection belongs to one thread. Its ``repr`` contains the password, so it is never
   put into a text.
 """
@@ -109,7 +109,7 @@ CONNECT_TIMEOUT_MS = 3_000
 ANSWER_TIMEOUT_MS = 10_000
 
 # Errors that an operator must solve. Source: SAP HANA SQL Reference, SQL Error Codes.
-# HANA answers all of these with code 10 unless detailed_error_on_connect is on.
+# HANA reports all of these as code 10 unless detailed_error_on_connect is on.
 _LOGIN_REFUSED = {
     10: "wrong user or password, or the account is locked",
     20: "the account is outside its validity period",
@@ -205,7 +205,7 @@ class HanaSink:
         self.close()
         code = getattr(error, "errorcode", 0)
         text = self._target.without_secrets(str(getattr(error, "errortext", error)))
-        # All "from None": the traceback of the cause would contain the connection.
+        # Always raise "from None": the cause's traceback would contain the connection.
         if code in _LOGIN_REFUSED:
             raise LoginRefused(f"{_LOGIN_REFUSED[code]} ({text})") from None
         if code in _ABOUT_THE_TABLE:

@@ -31,7 +31,7 @@ class JsonLinesSink:
         return f"{self._path} can be written"
 
     def close(self) -> None:
-        """Nothing is open between two calls."""
+        """Do nothing, as the file is closed after each write."""
 
     def _append(self, data: bytes) -> None:
         try:

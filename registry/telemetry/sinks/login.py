@@ -85,7 +85,8 @@ class RefusedLogin:
 
 
 def _digest(target: Destination, salt: bytes) -> bytes:
-    # Without OAuth nothing is added, so the files of former versions still match.
+    # The OAuth part is empty for a password, so the files of older versions still
+    # match.
     oauth = target.token_url + target.identity
     login = "\0".join((target.url, target.username, target.password + oauth)).encode()
     return salt + hashlib.scrypt(login, salt=salt, n=_COST, r=8, p=1)
@@ -108,7 +109,7 @@ class LoginGuard:
         self._refused = refused
         self._target: Destination | None = None
         self._sink: Sink | None = None
-        # This login has succeeded.
+        # True once the current login has succeeded.
         self._is_proven = False
 
     def send(self, entries: Sequence[LogEntry]) -> None:

@@ -76,7 +76,7 @@ class AccessTokens:
             reason = str(error)
         except (aiohttp.ClientError, ValueError) as error:
             reason = type(error).__name__  # Its text may quote the response.
-        # Outside the handler, because the cause may contain the request.
+        # Raised outside the handlers, as a chained cause may contain the request.
         raise Unavailable(f"{self._server}: {reason}")
 
     async def _post(self) -> tuple[int, bytes]:
@@ -127,7 +127,8 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # No login was judged. A router also responds so while the server is down.
+        # This status does not refuse the login. A router also sends it while the server
+        # is down.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"
             f" a tokenurl ({said})",

@@ -5,9 +5,10 @@
     POST <root>/$batch      otherwise: one PUT per entry, all or none
 
 PUT replaces an entry that is there, so sending it again is harmless. A repeated POST
-would look like an error. If a group failed, the single answers mean nothing: one status
-of 300 or more says that nothing was stored. Services differ in the format of a batch,
-and in the method that creates entries: a refused batch is also tried in the other ways.
+would look like an error. If a batch failed, its individual responses mean nothing: any
+status of 300 or more says that nothing was stored. Services differ in the format of a
+batch, and in the method that creates entries: a refused batch is also tried in the
+other ways.
 
 A server in front of the service may require a token against forged requests (CSRF). It
 comes with a session cookie. If the server refuses the token, a new one is fetched.
@@ -46,7 +47,7 @@ from registry.telemetry.sinks.sink import (
 
 DEADLINE_S = 10.0
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
-# Long enough for a whole access token, because half of one could not be hidden.
+# Long enough for a whole access token, as a truncated token could not be redacted.
 _READ_ERROR_BYTES = 64 * 1024
 _CSRF = "x-csrf-token"
 # OData prefers PATCH, and PUT is optional. But CAP creates an entry only by PUT, unless
@@ -56,7 +57,7 @@ METHODS = ("PUT", "PATCH")
 FIRST_REFUSED = 300
 # The server is down or overloaded.
 _TEMPORARY = frozenset((408, 429, 502, 503, 504))
-# CAP answers with this code, and also status 429, if a batch has too many requests.
+# CAP responds with this code, and status 429, if a batch has too many requests.
 _TOO_MANY = b"BATCH_TOO_MANY_REQ"
 # Errors that an operator must solve.
 _FOR_OPERATOR = {
@@ -76,7 +77,7 @@ Shown = Callable[[str], str]
 
 
 class _Response(NamedTuple):
-    """An answer that was read completely."""
+    """An HTTP response with its whole body."""
 
     status: int
     csrf_token: str
@@ -93,7 +94,7 @@ class _Response(NamedTuple):
 
 
 class _FormatRefused(Rejected):
-    """The service did not look at the single requests."""
+    """The service refused the batch as a whole, without running its requests."""
 
 
 class ODataSink:
@@ -241,7 +242,7 @@ class ODataSink:
     ) -> _Response:
         if self._session is None:
             self._session = self._open()
-        # The JSON format of metadata differs.
+        # Ask for XML, as the JSON format of the metadata is different.
         headers = {"accept": "application/xml", _CSRF: "Fetch"}
         if body is not None:
             accepted = content_type.partition(";")[0]
@@ -274,7 +275,8 @@ class ODataSink:
         return aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=1, ssl=trusted, resolver=resolver),
             headers={"odata-version": "4.0", "odata-maxversion": "4.0"},
-            cookie_jar=aiohttp.CookieJar(unsafe=True),  # Also for an IP address.
+            # Also accept cookies from an IP address.
+            cookie_jar=aiohttp.CookieJar(unsafe=True),
             # No proxy for plain HTTP, because it could read everything.
             trust_env=has_tls,
         )
@@ -298,7 +300,7 @@ def _first(item: str, items: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def judge(status: int, body: bytes, shown: Shown) -> None:
-    """Raise the SinkError for an answer, unless it is a success.
+    """Raise the SinkError for a response, unless it is a success.
 
     ``shown`` removes secrets from the server's text.
     """
@@ -325,7 +327,7 @@ def judge(status: int, body: bytes, shown: Shown) -> None:
 
 
 def judge_action(body: bytes) -> None:
-    """Raise Unavailable if the answer is not JSON: it may come from a login page."""
+    """Raise Unavailable if the response is not JSON: it may be a login page."""
     try:
         orjson.loads(body or b"null")
     except ValueError:

@@ -1,8 +1,8 @@
-"""The two formats of OData's ``$batch``: requests that are carried out all or none.
+"""Encodes and decodes OData's ``$batch``, an atomic group of requests.
 
-Every service with ``$batch`` has to take the multipart format. JSON is optional (OData
-4.01 Protocol, section 12), but smaller, and the answer of the two that is easier to
-read for people.
+Every service with ``$batch`` has to accept the multipart format. JSON is optional
+(OData 4.01 Protocol, section 12), but smaller, and its responses are easier for people
+to read.
 """
 
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ class Write(NamedTuple):
 
 
 class BatchResponse(NamedTuple):
-    """The answer to one request of a batch."""
+    """The response to one request of a batch."""
 
     status: int
     body: bytes
@@ -65,7 +65,7 @@ def encode(writes: Sequence[Write], kind: str) -> tuple[str, bytes]:
 
 
 def decode(content_type: str, body: bytes) -> list[BatchResponse]:
-    """Return the answers in a batch's answer. Raises ValueError if it is none."""
+    """Return the individual responses to a batch. Raises ValueError if malformed."""
     if content_type.lower().startswith(MULTIPART):
         return _of_multipart(content_type, body)
     try:

@@ -1,4 +1,4 @@
-"""What the metadata of an OData service says about the place for log entries.
+"""Reads from an OData service's metadata how to store log entries.
 
 Sources: OData CSDL XML 4.01, sections 5 to 13.
 """
@@ -23,7 +23,7 @@ class Model:
     """What the service's metadata says about log entries."""
 
     entity_set: str
-    # Fields that have a column, and its width in UTF-16 units; 0: unlimited.
+    # The fields that have a column, with its width in UTF-16 units, or 0 if unlimited.
     columns: Mapping[str, int]
     # Fields of the key and their types.
     key: Mapping[str, str]

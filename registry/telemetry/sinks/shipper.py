@@ -26,14 +26,14 @@ from registry.telemetry.sinks.spool import Spool
 # The pause between two writes to the spool. A `kill -9` loses the lines in between.
 GATHER_S = 0.02
 FEW_LINES = 100
-# `/health` does not show shorter failures of the sink.
+# `/health` reports a failing sink only after this long.
 DEGRADED_AFTER_S = 10.0
 
 log = structlog.get_logger()
 
 
 class Shipper:
-    """One sink, one spool, two threads.
+    """Ships log lines through a spool on disk to one sink, in two threads.
 
     Lines may arrive before ``start``. The directory is only used after it, because then
     this process has locked it.

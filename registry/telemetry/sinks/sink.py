@@ -1,4 +1,4 @@
-"""What a sink is, where it sends to, and what is true after each of its errors.
+"""The interface of a log sink, its destination, and the meaning of its errors.
 
     SinkError
     +- Unavailable   may have been written or not: send the same again, later
@@ -17,8 +17,8 @@ from typing import Protocol
 from registry.telemetry.sinks.entry import LogEntry
 
 MAX_REASON_CHARS = 300
-# Shorter secrets are not hidden: they occur in any text, and the gaps would reveal
-# them.
+# Shorter secrets are not redacted: they occur by chance in any text, and the redactions
+# would reveal them.
 MIN_SECRET_CHARS = 4
 
 
@@ -30,7 +30,7 @@ class Unavailable(SinkError):
     """The sink cannot be reached, or accepts nothing now."""
 
     def __init__(self, reason: str, *, needs_operator: bool = False) -> None:
-        """``needs_operator``: it does not end by itself, such as a wrong password."""
+        """``needs_operator`` marks errors that persist, such as a wrong password."""
         super().__init__(reason)
         self.needs_operator = needs_operator
 
@@ -43,14 +43,14 @@ class LoginRefused(Unavailable):
 
 
 class TooLarge(SinkError):
-    """More than the sink accepts at once."""
+    """The batch is larger than the sink accepts at once."""
 
 
 class Rejected(SinkError):
     """The whole batch was refused because of at least one entry."""
 
     def __init__(self, reason: str, *, may_be_the_sink: bool = False) -> None:
-        """``may_be_the_sink``: a failure of the sink would look the same."""
+        """``may_be_the_sink`` is True if a failing sink could give the same error."""
         super().__init__(reason)
         self.may_be_the_sink = may_be_the_sink
 
@@ -61,7 +61,7 @@ class NotSupported(SinkError):
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """Where to send to. Its ``repr`` holds no secret."""
+    """The address and login for shipping logs. Its ``repr`` holds no secret."""
 
     url: str
     # With a ``token_url``, these are the id and the secret of an OAuth client.
@@ -86,8 +86,8 @@ class Destination:
 class Sink(Protocol):
     """Writes entries to one target. It belongs to one thread, which it may block.
 
-    The constructor takes a Target and does no I/O. Each call ends in bounded time, and
-    raises only SinkError.
+    The constructor takes a Destination and does no I/O. Each call ends in bounded time,
+    and raises only SinkError.
     """
 
     def send(self, entries: Sequence[LogEntry]) -> None:

@@ -82,7 +82,7 @@ class Spool:
         # Undelivered records that are lost: there was no room, or the disk damaged
         # them.
         self.dropped = 0
-        # These were delivered and removed, but a power cut has undone the removal.
+        # Remove delivered segments whose removal a power cut has undone.
         for segment in [old for old in self._sizes if old < self._sent.segment]:
             self._remove(segment)
 
@@ -105,7 +105,7 @@ class Spool:
             try:
                 self._write(self._file, data)
             except OSError:
-                self._mend(self._file)
+                self._truncate_torn_record(self._file)
                 raise
             self._sizes[self._last] += len(data)
             self._is_dirty = True
@@ -181,8 +181,8 @@ class Spool:
             os.close(self._file)
             self._file = None
 
-    def _mend(self, file: int) -> None:
-        """Cut off a partly written record. If that fails, begin another segment."""
+    def _truncate_torn_record(self, file: int) -> None:
+        """Truncate a partly written record. If that fails, begin another segment."""
         try:
             os.ftruncate(file, self._size)
         except OSError:
