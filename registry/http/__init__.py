@@ -1,1 +1,1 @@
-"""The HTTP server that all protocols share. It knows no route."""
+"""The HTTP server that all protocols share. The routes are defined elsewhere."""

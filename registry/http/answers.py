@@ -1,4 +1,4 @@
-"""Builds the answers of any protocol: JSON bodies, their age, and their ETags."""
+"""Builds HTTP responses for all protocols: JSON bodies, age headers and ETags."""
 
 import asyncio
 import re
@@ -21,11 +21,11 @@ NODE_HEADER = "X-Registry-Node"
 INDEX_HEADER = "X-Registry-Index"
 AGE_HEADER = "X-Registry-Age-Ms"
 STALE_HEADER = "X-Registry-Stale"
-# The route in the metrics of requests for unknown paths.
+# The route label in the metrics for requests to unknown paths.
 UNMATCHED = "unmatched"
-# A larger body is sent in pieces, which are never copied into one.
+# A larger body is sent in pieces, to avoid copying them into one buffer.
 JOINED_BYTES = 256 * 1024
-# A stream holds on to old data, so a client that reads too slowly is cut off.
+# A stream keeps old data in memory, so a client that reads too slowly is disconnected.
 MAX_STREAM_S = 600.0
 _ENCODING = re.compile(r'-(?:gzip|br)"$')
 
@@ -36,42 +36,45 @@ AWAITED: web.RequestKey[asyncio.Future[None]] = web.RequestKey("awaited")
 
 
 class Source(msgspec.Struct, frozen=True, gc=False):
-    """How the fast path can answer a read again, without its handler and the guard.
+    """Lets the fast path repeat a response without the handler and the guard.
 
-    The read must depend only on its target, its client's token and the headers in
-    ``Mount.varying``. The fast path calls ``render`` once for each version, however
-    long that lasts. What changes with the time alone needs one of the last two fields.
+    The response must depend only on the request target, the client's token and the
+    headers in ``Mount.varying``. The fast path calls ``render`` once per version,
+    however long that version lasts. Parts that change with time alone need ``body_at``
+    or ``contact``.
     """
 
-    # Reads with equal keys have the same answer.
+    # Reads with equal keys have the same response.
     key: Hashable
-    # Returns a value that changes with the answer; None: each answer differs.
+    # Returns a value that changes whenever the response does, or None if every response
+    # differs.
     version: Callable[[], Hashable]
-    # Returns the present answer with status 200; None: only the handler can.
+    # Returns the current 200 response, or None if the handler must run.
     render: Callable[[], Reply | None]
-    # Returns the body of the same version in a second of the wall clock; None: only
-    # the handler can.
+    # Returns this version's body for a given second of the wall clock, or None if the
+    # handler must run.
     body_at: Callable[[int], bytes | None] | None = None
-    # Returns those of the headers that tell of the contact with the leader. They stand
-    # in a row, and are the same for all sources with this function.
+    # Returns the headers that describe the contact with the leader. They must be
+    # adjacent in the response, and the same for all sources that share this function.
     contact: Callable[[], Headers] | None = None
-    # Returns the barrier that a repeated read must pass before its version is checked.
-    # If the handler must answer after all, the request has the future as ``AWAITED``.
+    # Returns the read barrier that a repeated read must pass before its version is
+    # checked. If the handler must run after all, it finds the future in
+    # ``request[AWAITED]``.
     barrier: Barrier | None = None
 
 
 class Reply(msgspec.Struct, gc=False):
-    """An answer that costs far less than aiohttp's response."""
+    """A response that costs far less than aiohttp's response."""
 
     status: int = 200
     headers: Headers = ()
-    # A large one is in pieces: see ``body_of``.
+    # A large body is a sequence of pieces: see ``body_of``.
     body: bytes | Sequence[bytes] = b""
     source: Source | None = None
 
     @staticmethod
     def of(response: web.StreamResponse) -> Reply:
-        """Convert a response that is no stream."""
+        """Convert an aiohttp response that is not a stream."""
         body = cast(web.Response, response).body or b""
         pieces = body.pieces if isinstance(body, PiecesPayload) else cast(bytes, body)
         return Reply(response.status, tuple(response.headers.items()), pieces)
@@ -83,14 +86,16 @@ class Reply(msgspec.Struct, gc=False):
 
 
 class Stream(msgspec.Struct, frozen=True):
-    """A 200 whose body is too large for memory. Each piece is made when there is room.
+    """A 200 whose body is too large for memory, and is generated as the client reads.
 
-    ``pieces`` may never be started, so it must take nothing before its first step.
+    ``pieces`` may never be started, so it must acquire no resources before its first
+    step.
     """
 
     headers: Headers
     pieces: AsyncGenerator[bytes]
-    # Is entered while the stream is sent, and gets a function that cuts it off.
+    # A context manager that is active while the stream is sent. It receives a function
+    # that aborts the stream.
     holding: Callable[[Callable[[], None]], AbstractContextManager[object]] = (
         nullcontext
     )
@@ -99,7 +104,7 @@ class Stream(msgspec.Struct, frozen=True):
     check: Callable[[], None] = lambda: None
 
     async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
-        """Write all pieces. Raises ConnectionError; then abort the connection."""
+        """Write all pieces. After a ConnectionError, abort the connection."""
         limit = asyncio.timeout(MAX_STREAM_S)
 
         def cut_off() -> None:
@@ -137,14 +142,15 @@ class _StreamPayload(Payload):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """In place of an answer: call the handler again after a change, or after a time.
+    """A handler's result that means: call me again after a change or a timeout.
 
-    When the time is over, the request has ``HAS_WAITED`` and must be answered.
+    After the timeout, the request has ``HAS_WAITED`` and the handler must respond.
     """
 
     # Requests with equal keys wait for the same change.
     key: Hashable
-    # Returns a future that is done at the change. It is cancelled when none waits.
+    # Returns a future that completes at the change. It is cancelled when no request
+    # waits for it any more.
     change: Callable[[], asyncio.Future[None]]
     wait_s: float
     # True if the clients race each other after the change, and only one can win.
@@ -165,7 +171,10 @@ def without_type(headers: Headers) -> Headers:
 
 
 def age_headers(provenance: Provenance) -> dict[str, str]:
-    """Return the headers that say how old an answer may be (I10); none if fresh."""
+    """Return the headers that say how stale a response may be (invariant I10).
+
+    A fresh response gets none.
+    """
     headers = {} if provenance.age_ms is None else {AGE_HEADER: str(provenance.age_ms)}
     if provenance.stale:
         headers[STALE_HEADER] = "true"
@@ -193,7 +202,7 @@ def struct_response(
 def fast_struct_response(
     answer: msgspec.Struct, headers: dict[str, str] | None = None
 ) -> web.Response:
-    """Like ``struct_response``, but only for an answer without users' metadata."""
+    """Like ``struct_response``, but only for a response without users' metadata."""
     return json_response(msgspec.json.encode(answer), headers)
 
 
@@ -203,7 +212,7 @@ def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Res
 
 
 class PiecesPayload(Payload):
-    """A large JSON body that is sent from its pieces. Many answers share them."""
+    """A large JSON body that is sent from its pieces. Many responses share them."""
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         super().__init__(pieces, content_type="application/json")
@@ -244,7 +253,7 @@ def is_unchanged(if_none_match: str | None, etag: str | None) -> bool:
 
 
 def without_encoding(etag: str) -> str:
-    """Return an ETag as we sent it. Apache adds how it has compressed the answer."""
+    """Return an ETag without the compression suffix that Apache adds."""
     return _ENCODING.sub('"', etag)
 
 

@@ -1,6 +1,6 @@
 """Builds the aiohttp application: the routes of all protocols behind our middlewares.
 
-queue and errors -> the owner's ``before_guard`` -> guard -> its ``before_handler``
+queue and errors -> ``Mount.before_guard`` -> guard -> ``Mount.before_handler``
 """
 
 from collections.abc import Awaitable, Callable
@@ -81,7 +81,8 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
 def claim_connection(context: ServerContext, request: Request) -> str:
     """Return the user of a request, and count its connection for that user.
 
-    Where tokens are used, a request without one does not show whose the connection is.
+    Where tokens are used, a request without one does not reveal who owns the
+    connection.
     """
     user = user_of(request)
     if context.gate.is_open or judged_grant(request) is not None:
@@ -90,12 +91,16 @@ def claim_connection(context: ServerContext, request: Request) -> str:
 
 
 async def _answer(route: Route, request: web.Request) -> Any:
-    """Only a coroutine function may give aiohttp answers that ``guarded`` converts."""
+    """Call the handler.
+
+    aiohttp lets only a coroutine function return our own response types, which
+    ``guarded`` converts.
+    """
     return await route.handler(request)
 
 
 def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
-    """Return the middleware that queues requests, answers errors, and counts answers.
+    """Return the middleware that queues requests, handles errors and counts responses.
 
     Nothing outside of it handles errors, hence the broad ``except``.
     """
@@ -136,7 +141,7 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
 def refused(
     context: ServerContext, owner: Mount, request: Request, error: Exception
 ) -> web.Response:
-    """Record the error of a request, and return its answer."""
+    """Record the error of a request, and return its response."""
     if isinstance(error, web.HTTPException):
         error = from_http(error)
     elif isinstance(error, web.RequestPayloadError):
@@ -144,7 +149,8 @@ def refused(
     elif not isinstance(error, RegistryError):
         error = unexpected(error, request.method, request.raw_path)
     elif isinstance(error, Removed):
-        # Only a new connection takes a client of a load balancer to another replica.
+        # Close the connection, so that a load balancer can send the client to another
+        # replica.
         cast(Client, request.protocol).end_soon()
     context.refusal_log.note(request, error, is_kept=owner.is_about_services(request))
     if isinstance(error, SessionRefused):
@@ -155,7 +161,7 @@ def refused(
 def completed(
     context: ServerContext, request: Request, answer: web.StreamResponse | Reply
 ) -> web.StreamResponse:
-    """Add the name of this replica and the request's warnings, and record those."""
+    """Add this replica's name and the request's warnings, and log the warnings."""
     response = answer.response() if isinstance(answer, Reply) else answer
     response.headers[NODE_HEADER] = context.node_id
     if texts := warnings_of(request):
@@ -186,7 +192,7 @@ def refusing_as_problems(
         except web.HTTPException as refusal:
             raised = refusal
         except UnicodeEncodeError:
-            # aiohttp's error repeats the header, which need not be text.
+            # aiohttp's error quotes the header, which may not be valid text.
             raised = web.HTTPExpectationFailed()
         assert isinstance(request, web.Request)
 

@@ -1,4 +1,4 @@
-"""Finds out which caller sends a request, and notes the services that it asks for."""
+"""Identifies the caller of a request, and records which services it looks up."""
 
 import re
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ _OBSERVER = re.compile(
 
 
 def said_in(headers: Mapping[str, str]) -> str | None:
-    """Return the name that a client gives itself, or ""; None if it is no caller."""
+    """Return the name that a client gives itself, or "". None for a mere observer."""
     if said := headers.get(CALLER_HEADER):
         return said_name(said)
     is_observer = PAGE_HEADER in headers or _OBSERVER(headers.get("User-Agent", ""))
@@ -40,17 +40,17 @@ def said_in(headers: Mapping[str, str]) -> str | None:
 
 
 def origin_in(headers: Mapping[str, str]) -> str | None:
-    """Return the address of a client behind a proxy; None: it has the proxy's address.
+    """Return the address of a client behind a proxy; None if it shares the proxy's.
 
-    It is empty if the proxy names none. With the proxy's address, the client would get
-    the name of a service on the proxy's machine.
+    Return "" if the proxy names no address. Using the proxy's address instead would
+    attribute the request to a service on the proxy's machine.
     """
     named = named_address(headers)
     return None if named and is_loopback(named) else named
 
 
 def client_of(request: Request) -> Client | None:
-    """Return what names the caller of a request; None if it is no caller."""
+    """Return the caller's declared name, token name and address; None for observers."""
     if type(request) is PlainRequest:  # Its headers were read when they were parsed.
         head = request.sent.head
         said = head.said
@@ -70,7 +70,7 @@ def address_of(request: Request) -> str:
 
 
 def sender_of(request: Request, now_s: float) -> Sender:
-    """Return the client of a request that is a proof of life."""
+    """Return the sender of a request that renews a lease, such as a heartbeat."""
     connection: Any = request.protocol
     if (pace := connection.pace) is not None and now_s < pace.busy_until_s:
         return IN_A_ROW
@@ -91,9 +91,10 @@ def sender_of(request: Request, now_s: float) -> Sender:
 def note(
     lookups: Lookups, request: Request, way: str, services: Services, name: str = ""
 ) -> None:
-    """Note a permitted request. ``CachedAnswers`` and ``Watchers`` repeat the note.
+    """Record the lookup of a permitted request.
 
-    ``name`` is what the caller calls itself in the body.
+    ``CachedAnswers`` and ``Watchers`` record it again when they repeat it. ``name`` is
+    the name that the caller gives itself in the body.
     """
     if (client := client_of(request)) is None:
         return

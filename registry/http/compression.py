@@ -1,7 +1,7 @@
 """Compresses large responses with gzip, once for all clients that share them.
 
-The compressed body is a part of the plain one: it has the same owner, the same readers
-and the same lifetime. So there is no cache that could grow, or mix up permissions.
+The compressed body is stored with the plain body, and has the same owner, readers and
+lifetime. So there is no separate cache that could grow, or mix up permissions.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ def _allows_gzip(text: str) -> bool:
 
 
 async def gzip(pieces: Sequence[bytes]) -> list[bytes]:
-    """Compress a body, without a long turn of the event loop."""
+    """Compress a body without blocking the event loop for long."""
     if sum(map(len, pieces)) < THREAD_FROM_BYTES:
         return _gzip(pieces)
     return await asyncio.to_thread(_gzip, pieces)
@@ -51,7 +51,7 @@ def _gzip(pieces: Sequence[bytes]) -> list[bytes]:
 
 
 class SharedBody:
-    """One version of a body. The first client that accepts gzip has it compressed."""
+    """One version of a body. It is compressed when the first client accepts gzip."""
 
     __slots__ = ("_packed", "_packing", "is_large", "pieces")
 

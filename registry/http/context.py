@@ -1,4 +1,4 @@
-"""The surroundings of every request, as far as the server itself needs them."""
+"""The shared objects and helpers that the server needs to handle a request."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -29,9 +29,10 @@ from registry.replication.context import ReplicaContext
 from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
-# How long a read of keys waits once the leader was silent for a whole request deadline.
-# `consul lock` ends its child only after four failed reads. With the full deadline for
-# each, its session could end first. With no wait at all, Patroni would ask in a loop.
+# How long a read of keys waits once the leader has been silent for a whole request
+# deadline. `consul lock` kills its child only after four failed reads. If each read
+# took the full deadline, the session could expire first. With no wait at all, Patroni
+# would retry in a tight loop.
 CUT_OFF_WAIT_S = 1.0
 
 
@@ -50,7 +51,8 @@ class ServerContext(ReplicaContext):
     gate: Gate
     refusals: Refusals
     body_within_s: float = 10.0
-    # How long the fast path waits for a body. Many clients send it after the head.
+    # How long the fast path waits for a body. Many clients send it separately from the
+    # headers.
     body_follows_s: float = 0.1
     # Longer than proxies keep idle connections (usually 60 s), so that the proxy is the
     # side that closes.
@@ -64,7 +66,7 @@ class ServerContext(ReplicaContext):
 
     @property
     def members(self) -> AllMembers:
-        """Asks all replicas, so that this one can answer for the cluster."""
+        """Queries all replicas, so that this one can respond for the whole cluster."""
         return self.consensus
 
     @cached_property
@@ -99,12 +101,12 @@ class ServerContext(ReplicaContext):
 
     @cached_property
     def lookups(self) -> Lookups:
-        """Where the protocols note who asks for which service."""
+        """Records which callers look up which services."""
         return Lookups(self.catalog)
 
     @cached_property
     def new_cluster(self) -> NewCluster:
-        """Where the protocols note clients that know another cluster."""
+        """Records clients that still hold state from a different cluster."""
         return NewCluster(self, self.refusals.troubles)
 
     @cached_property
@@ -125,7 +127,7 @@ class ServerContext(ReplicaContext):
     ) -> None:
         """Count a refusal if its token was valid once.
 
-        ``renewed`` has the parts of the path, if the request may be a heartbeat.
+        ``renewed`` holds the path parameters if the request may be a heartbeat.
         """
         if (former := self.gate.former(caller, token)) is not None:
             self.refusals.tokens.note(former, caller.address, self.clock.now_s())
@@ -138,7 +140,7 @@ class ServerContext(ReplicaContext):
         return self.clock.now_s() + self.config.request_deadline_seconds
 
     def keys_deadline_s(self) -> float:
-        """Like ``deadline_s``, for a client of keys that waits for a leader."""
+        """Like ``deadline_s``, for a key-value request that waits for a leader."""
         wait_s = self.config.request_deadline_seconds
         if (self.view().contact_age_s or 0.0) > wait_s:
             wait_s = min(wait_s, CUT_OFF_WAIT_S)

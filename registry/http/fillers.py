@@ -1,4 +1,4 @@
-"""Says how full a limit of this replica is, and what its heaviest user does with it."""
+"""Reports how much of a limit is used, and what its heaviest user is using it for."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -10,21 +10,23 @@ from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200
 
-# What a thing is used for, such as a watched service; or else its client's address.
+# What a counted item is used for, such as a watched service, or else its client's
+# address.
 Filler = tuple[FillerKind, str]
 
 
 def use_of[T](
     limit: str, used: int, maximum: int, held: Holdings[T], name: Callable[[T], Filler]
 ) -> LimitUse:
-    """Return the row of a limit. ``name`` says what one thing is used for."""
+    """Return the usage of a limit. ``name`` says what one held item is used for."""
     user = held.heaviest()
     if used < WARNING_SHARE * maximum or not held.held_by(user):
         return LimitUse(limit, used, maximum)
     found = Counter(map(name, held.sample(user, SAMPLE_SIZE)))
     (kind, text), count = found.most_common(1)[0]
     weight = float(count)
-    if kind != "address":  # A leak may watch `job-1`, `job-2` and so on.
+    # Group similar names: a leak may watch `job-1`, `job-2` and so on.
+    if kind != "address":
         census = Census([(one[1], 1.0) for one in found.elements() if one[0] == kind])
         weight, text = max([(f.weight, f.pattern) for f in census])
     share = weight / found.total() * held.held_by(user) / max(used, held.used)

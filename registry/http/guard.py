@@ -43,7 +43,7 @@ from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
 
 _DENIED = frozenset((401, 403, 429))
-# For clients behind a proxy that wants a login of its own in Authorization.
+# For clients behind a proxy that uses the Authorization header for its own login.
 TOKEN_HEADER = "X-Registry-Token"
 
 
@@ -71,7 +71,7 @@ class Guard:
         token = None
         try:
             token = _token(request, owner.authorization(request))
-            why = _against_page(request, gate) if by_page else ""
+            why = _page_refusal(request, gate) if by_page else ""
             admit: Admit = gate.admit
             deadline_s = None
             if rule.is_optional:
@@ -91,7 +91,7 @@ class Guard:
                     self._check_rate(grant)
             again = partial(self._judge_again, rule, why, caller, token)
             await self._judge(request, rule, Judged(grant, gate, tokens, again))
-            while True:  # A read is repeated if its rights changed while it waited.
+            while True:  # Repeat a read if its permissions changed while it waited.
                 try:
                     answer = await handler(request)
                 except RegistryError:
@@ -105,7 +105,7 @@ class Guard:
                     break
         except RegistryError as error:
             is_routine = error.is_routine and rule.right is not Right.ADMIN
-            is_denied = error.status in _DENIED and not _opens_login(request, error)
+            is_denied = error.status in _DENIED and not _is_login_probe(request, error)
             if (is_logged and not is_routine) or is_denied:
                 path, client = route_template(request), client or error.client
                 self._audit.refused(request, path, client, error.code, rule.kind)
@@ -121,7 +121,7 @@ class Guard:
             self._audit.done(request, path, client, answer.status, rule.kind)
         if type(answer) is Stream and (grant := judged_grant(request)):
             patterns = grant.patterns(rule.right)
-            check = partial(_permit_still, request, rule.right, patterns)
+            check = partial(_recheck_permission, request, rule.right, patterns)
             return msgspec.structs.replace(answer, check=check)
         return answer
 
@@ -147,22 +147,22 @@ class Guard:
         self,
         request: Request,
         right: Right,
-        against_page: str,
+        page_refusal: str,
         caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
-        """Like ``Gate.admit_optional``, but it also judges pages and held queries."""
+        """Like ``Gate.admit_optional``, with checks for web pages and held queries."""
         gate = self._context.gate
         grant = gate.admit_optional(caller, token, right)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:
-                # The client of a held query would take "not found" for a change.
+                # The client of a held query would mistake "not found" for a change.
                 gate.admit(caller, token)
                 raise NotPermitted(f"the client {former.name!r} has lost its {right}")
-        elif against_page:
+        elif page_refusal:
             if not self._context.catalog.rules.keys:  # Answer as 0.3.0 did.
                 return STRANGER
-            raise SentByPage(against_page)
+            raise SentByPage(page_refusal)
         return grant
 
     def _check_rate(self, grant: Grant) -> None:
@@ -185,11 +185,11 @@ class Guard:
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # Only drains are local, and a drain belongs to an address.
+                # Only drains have a local rule, and a drain applies to an address.
                 service_id = await _meant(
                     self._context, request, rule.right, grant, by_address=rule.is_local
                 )
-            if rule.right is not Right.DISCOVER:  # No right would help the client.
+            if rule.right is not Right.DISCOVER:  # No permission allows writing a copy.
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
             judged.service, judged.service_id = name, service_id
@@ -226,7 +226,7 @@ async def _meant(
     context: ServerContext, request: Request, right: Right, grant: Grant | None,
     *, by_address: bool,
 ) -> ServiceId:  # fmt: skip
-    """Look among the services for which the client has the right."""
+    """Resolve a short id among the services for which the client has ``right``."""
     sent, short_ids = ServiceId(request.match_info["service_id"]), context.short_ids
 
     def covers(right: Right, service: str) -> bool:
@@ -241,7 +241,8 @@ async def _meant(
     if not is_read or grant is not None:
         # A replica that is behind may not know all registrations that the id fits.
         await context.reach(CONSISTENT)
-    # A client that may only see the registration is told which right it lacks.
+    # If the client may only see the registration, resolve the id anyway, so that the
+    # refusal names the missing permission.
     found = await meant(partial(covers, right))
     return found or await meant(partial(covers, Right.DISCOVER)) or sent
 
@@ -255,7 +256,7 @@ def _token(request: Request, authorization: str | None) -> str | None:
     return request.headers.get(TOKEN_HEADER) or authorization
 
 
-def _opens_login(request: Request, error: RegistryError) -> bool:
+def _is_login_probe(request: Request, error: RegistryError) -> bool:
     """True if the console has only asked whether it must show its login page."""
     is_asking = PAGE_HEADER in request.headers and route_template(request) == "/access"
     return is_asking and isinstance(error, TokenRequired)
@@ -264,11 +265,11 @@ def _opens_login(request: Request, error: RegistryError) -> bool:
 def _is_by_browser(request: Request) -> bool:
     if request.method in pages.READS:
         return pages.may_be_browser(request.headers)
-    return pages.is_by_browser(request.headers)  # A headless one's write has Origin.
+    return pages.is_by_browser(request.headers)  # Headless writes have Origin.
 
 
-def _against_page(request: Request, gate: Gate) -> str:
-    """Return why a browser's request is refused; empty: it is not."""
+def _page_refusal(request: Request, gate: Gate) -> str:
+    """Return why a browser's request is refused, or "" if it is allowed."""
     assert isinstance(request, web.Request)
     if request.method in pages.READS:
         is_known = _is_known_by_token(request, gate)
@@ -276,16 +277,18 @@ def _against_page(request: Request, gate: Gate) -> str:
     return pages.foreign(request) or page_obstacle(request, gate)
 
 
-def _permit_still(request: Request, right: Right, patterns: tuple[str, ...]) -> None:
-    """Raise if the client of a long answer has lost one of its patterns."""
+def _recheck_permission(
+    request: Request, right: Right, patterns: tuple[str, ...]
+) -> None:
+    """Raise if a streaming client has lost the permission for one of its patterns."""
     if judge_again(request):
         permit(request, right, *patterns)
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:
-    """Return why the console may not write under this request's address.
+    """Return why the console may not write at the address that this request used.
 
-    Empty: the console may write, within the rights of its client.
+    Return "" if the console may write, within its client's permissions.
     """
     return "" if _is_known_by_token(request, gate) else pages.unsafe_address(request)
 
@@ -301,12 +304,12 @@ def permit(request: Request, right: Right, *services: str) -> None:
 
 
 def permit_found(request: Request, right: Right, *services: str) -> None:
-    """As ``permit``, for services from the catalog, which a refusal must not reveal."""
+    """Like ``permit``, for services from the catalog that a refusal must not reveal."""
     demand_for_found(judged_grant(request), right, *services)
 
 
 def may(request: Request, right: Right, service: str) -> bool:
-    """Return True if the client may do this, for answers that depend on it."""
+    """Return True if the client may do this, for responses that depend on it."""
     grant = judged_grant(request)
     return grant is None or grant.allows(right, service)
 
@@ -317,24 +320,24 @@ def seen_by(request: Request) -> Sees:
 
 
 def judged_grant(request: Request) -> Grant | None:
-    """Return what the client of a permitted request may do; None: no token is used."""
+    """Return the grant of a permitted request, or None if it uses no token."""
     return request[JUDGED].grant if JUDGED in request else None
 
 
 def signed(request: Request, reason: str) -> str:
-    """Add a person's name to the reason for an order, so that the history shows it.
+    """Add a person's name to the reason for an action, so that the history shows it.
 
     A program's name is left out, as it may reveal a service (see ``token_name_for``).
     """
     grant = judged_grant(request)
     if grant is None or not grant.is_person:
         return reason
-    # The name comes first, as a long cause is cut at its end.
+    # The name comes first, because a long reason is truncated at its end.
     return f"by {grant.name}: {reason}" if reason else f"by {grant.name}"
 
 
 def user_of(request: Request) -> str:
-    """Return whom the shared limits count a request for; see ``budgets.fair_share``."""
+    """Return the user that a request counts towards; see ``budgets.fair_share``."""
     grant = judged_grant(request)
     if grant is not None and grant.name and grant is not LOCAL:
         return grant.name
@@ -343,7 +346,7 @@ def user_of(request: Request) -> str:
 
 
 def judged_service(request: Request) -> str:
-    """Return the service for which a request with an id was permitted; empty: none.
+    """Return the service for which a request with an id was permitted, or "".
 
     The id may belong to another service by the time that the body has arrived.
     """

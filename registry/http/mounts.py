@@ -1,9 +1,9 @@
-"""How protocols bring their paths to the HTTP port.
+"""Lets each protocol mount its routes on the HTTP port.
 
 A protocol owns all paths under its prefix, and our own API owns the rest. All requests
-pass the same queues, guard, audit log and metrics. The owner decides where tokens are
-and how errors look. A foreign protocol must not ``warn`` where it answers with a JSON
-object, because the object would get the field ``warnings``.
+pass the same queues, guard, audit log and metrics. The owner decides where a request
+carries its token, and how errors look. A foreign protocol must not call ``warn`` if it
+responds with a JSON object, because the object would get the field ``warnings``.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -20,7 +20,8 @@ from registry.http.answers import Answer
 from registry.http.connections.request_queue import Priority
 from registry.http.request import PlainRequest, Request
 
-# It gets a ``Request`` if its route ``is_fast``, and else always aiohttp's.
+# A handler gets either kind of ``Request`` if its route ``is_fast``. Otherwise it
+# always gets aiohttp's.
 RouteHandler = Callable[[Any], Awaitable[Answer]]
 
 
@@ -29,14 +30,15 @@ class Route:
     """One method and path of a protocol."""
 
     method: str
-    # A template of aiohttp, with the prefix.
+    # An aiohttp path template, including the mount's prefix.
     path: str
     handler: RouteHandler
     rule: Rule
     priority: Priority = Priority.FIRST
     # True if a GET answers HEAD, too.
     allows_head: bool = True
-    # True if plain requests need no aiohttp. The answer must not be a stream.
+    # True if the fast path may handle plain requests without aiohttp. The response must
+    # not be an aiohttp stream.
     is_fast: bool = False
 
     @property
@@ -45,7 +47,7 @@ class Route:
         return f"{self.method} {_without_patterns(self.path)}"
 
 
-@cache  # The routes are fixed, and each is asked several times at a start.
+@cache  # The routes are fixed, and each is looked up several times at startup.
 def _without_patterns(path: str) -> str:
     return web.DynamicResource(path).canonical if "{" in path else path
 
@@ -68,28 +70,30 @@ def _refuse_unknown_paths(
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """What one protocol brings to the port."""
+    """The routes and hooks of one protocol."""
 
     # With a slash at both ends; empty for the protocol that owns all other paths.
     prefix: str
     routes: Sequence[Route]
-    # Returns a request's token in the form of the header Authorization; None: no token.
+    # Returns a request's token in the format of an Authorization header, or None.
     authorization: Callable[[Request], str | None]
-    # Returns the answer for an error, also for an unknown path under the prefix.
+    # Returns the response for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
     # True if `GET /refusals` and `GET /why` may show the refusal of a request. Their
-    # readers need only rights for services.
+    # readers need only permissions for services.
     is_about_services: Callable[[Request], bool] = lambda _: True
     # Ends the requests that wait for changes, because this replica stops.
     end_watches: Callable[[], None] = lambda: None
-    # A request passes these three in this order. The last must refuse unknown paths.
+    # A request passes these three hooks in this order. The last must refuse unknown
+    # paths.
     before_routing: Callable[[web.BaseRequest], web.BaseRequest] = lambda sent: sent
     before_guard: Middleware = _pass_on
     before_handler: Middleware = _refuse_unknown_paths
-    # True for a request that these three would change or warn of, so that the fast path
-    # leaves it to them. It is asked for each GET, and for each target with ? or %.
+    # Returns True if the hooks above would change the request or add a warning. The
+    # fast path then leaves it to aiohttp. Called for each GET, and for each target with
+    # ? or %.
     needs_hints: Callable[[PlainRequest], bool] = lambda _: False
-    # The headers beside Authorization that carry a token, or choose among answers.
+    # The headers other than Authorization that carry a token or affect the response.
     varying: Sequence[str] = ()
 
 
@@ -103,7 +107,7 @@ class Mounts:
 
     def owner(self, request: web.BaseRequest) -> Mount:
         """Return the protocol that a request is for."""
-        path = request.rel_url.path_safe  # The router goes by the same form.
+        path = request.rel_url.path_safe  # The router matches the same form.
         for mount in self._prefixed:
             if path.startswith(mount.prefix):
                 return mount

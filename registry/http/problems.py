@@ -1,7 +1,7 @@
-"""Turns errors into HTTP answers: RFC 9457 problem documents with a stable code.
+"""Turns errors into HTTP responses: RFC 9457 problem documents with a stable code.
 
-The client learns only an id of an unexpected exception. The log has the exception under
-the same id.
+For an unexpected exception, the client gets only an error id. The log has the exception
+under the same id.
 """
 
 import http
@@ -30,7 +30,7 @@ from registry.errors import (
 )
 from registry.wire.problems import Problem
 
-if TYPE_CHECKING:  # It would load the catalog into the proxy.
+if TYPE_CHECKING:  # A real import would load the catalog into the proxy.
     from registry.http.request import Request
 
 PROBLEM_JSON = "application/problem+json"
@@ -71,15 +71,16 @@ def problem_response(
 ) -> web.Response:
     """Render an error with its own headers, in addition to the given ones.
 
-    ``asks_itself``: the client asks its user for a token, so the browser must not.
+    ``asks_itself`` means that the client prompts for a token itself, so the browser
+    must not show its login dialog.
     """
     headers = CIMultiDict(headers or {})
     if isinstance(error, MethodNotAllowed):
         headers["Allow"] = ", ".join(error.allow)
     if isinstance(error, Unauthenticated):
         if not asks_itself:
-            # For browsers: any name, and the token as the password. Chromium only asks
-            # for them if Basic has a header of its own.
+            # Browsers log in with any user name and the token as the password. Chromium
+            # prompts only if the Basic challenge has a header of its own.
             headers.add("WWW-Authenticate", 'Basic realm="service-registry"')
         headers.add("WWW-Authenticate", "Bearer")
     if error.retry_after_s is not None:
@@ -114,14 +115,15 @@ def from_status(status: int, detail: str) -> RegistryError:
 
 
 def body_too_large() -> BodyTooLarge:
-    """Return the error for a body beyond the bound."""
+    """Return the error for a body that exceeds the size limit."""
     return BodyTooLarge(f"a body may have at most {MAX_BODY_BYTES} bytes")
 
 
 def unexpected(exc: BaseException | None, method: str, path: str) -> InternalError:
     """Log an unexpected exception with its traceback; return the client's error."""
     error = InternalError(_new_error_id())
-    if "token" in unquote(path).partition("?")[2]:  # Other protocols send it there.
+    # Other protocols put tokens in the query, so do not log it.
+    if "token" in unquote(path).partition("?")[2]:
         path = path.partition("?")[0]
     _log.error(
         "Request failed unexpectedly",
@@ -134,7 +136,7 @@ def unexpected(exc: BaseException | None, method: str, path: str) -> InternalErr
 
 
 MAX_BODY_BYTES = 64 * 1024
-# A body that explains why an instance fails or is drained.
+# The size limit of a body that explains why an instance fails or is drained.
 MAX_EXPLAINED_BYTES = 1024 * 1024
 _LOGGED_PATH_CHARS = 256
 

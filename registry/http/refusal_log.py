@@ -28,7 +28,7 @@ _READS = frozenset(("GET", "HEAD", "OPTIONS"))
 _HEARTBEAT = "/heartbeat/{service_id}"
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
 FREQUENT = (Unauthenticated, KeysMissing, TokenUnconfirmed, Overloaded)
-# At most one new warning is logged in this time. The others are only kept.
+# At most one new warning is logged per this interval. The others are only stored.
 LOGGED_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger()
@@ -51,7 +51,10 @@ class RefusalLog:
         self._log_at_s = 0.0
 
     def note(self, request: Request, error: RegistryError, *, is_kept: bool) -> None:
-        """Count the error of a write to a known path; ``is_kept``: also list it."""
+        """Count the error of a write to a known path.
+
+        With ``is_kept``, also list it.
+        """
         path = route_template(request)
         if isinstance(error, IndexUnknownHistory):
             self._new_cluster.note_watcher(request.remote)
@@ -66,7 +69,7 @@ class RefusalLog:
         if not is_kept or error.is_routine:
             return
         if isinstance(error, NotOffered):
-            return  # Such clients never give up. ``ClientTroubles`` counts them.
+            return  # Such clients retry forever. ``ClientTroubles`` counts them.
         sent = _sent(request, path)
         if isinstance(error, FREQUENT) and self._refusals.has_just(
             sent["peer"], error.code

@@ -16,19 +16,20 @@ from registry.routing.callers.lookups import Seen
 
 NO_QUERY = URL().query
 
-# A service, or a function that returns the services that a request stands for now. The
-# function gets the caller's own name, its token's name and its address.
+# A service name, or a function that returns the services that a request currently
+# refers to. The function gets the caller's declared name, its token's name and its
+# address.
 Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
-# Like a ``Lookup``.
+# Like a ``Lookup``: (services, way of asking, declared name, token name).
 Asked = tuple[Services, str, str, str]
-# What the caller of a request asks for, and its address: see ``callers.note``.
+# The lookup that a request makes, and the caller's address; see ``callers.note``.
 ASKED: web.RequestKey[tuple[Asked, str]] = web.RequestKey("asked")
-# The client of a proof of life: see ``callers.sender_of``.
+# The sender of a request that renews a lease; see ``callers.sender_of``.
 SENDER: web.RequestKey[Sender] = web.RequestKey("sender")
 
 
 def seen_in(asked: Asked, address: str) -> Iterator[Seen]:
-    """Yield a look-up for each service that is asked for."""
+    """Yield a lookup for each service that is asked for."""
     services, way, said, token = asked
     names = (
         [services] if isinstance(services, str) else services((said, token, address))
@@ -41,26 +42,28 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     """The headers of a plain request. All requests with the same headers share it."""
 
     headers: CIMultiDictProxy[str]
-    # What Content-Length, Connection and If-None-Match say.
+    # The parsed values of Content-Length, Connection and If-None-Match.
     body_bytes: int
     has_body: bool
     closes: bool
     condition: str | None
     # True if it came through a proxy, or from a probe.
     is_forwarded: bool
-    # The values of the headers that a cached answer may depend on.
+    # The values of the headers that a cached response may depend on.
     variant: str
-    # See ``said_in`` and ``origin_in`` in `callers.py`.
+    # The caller's declared name, and its address behind a proxy. See ``said_in`` and
+    # ``origin_in`` in `callers.py`.
     said: str | None
     origin: str | None
-    # What tells its caller from others; None: the connection's address does.
+    # The name or address that identifies the caller. If None, the connection's address
+    # does.
     known_as: str | None
-    # The tag of the members that the client knows; None if it wants no news of them.
+    # The tag of the member list that the client has. None if it wants no updates.
     members_tag: str | None
 
 
 class Sent(msgspec.Struct, gc=False):
-    """A plain request as it was sent. ``body`` is all that follows its head."""
+    """A plain request as it was sent. ``body`` is all that follows the headers."""
 
     method: str
     target: str
@@ -76,7 +79,7 @@ class Sent(msgspec.Struct, gc=False):
 class ConnectionPeer:
     """What is known of a client from its connection."""
 
-    # The client's address; empty: unknown.
+    # The client's address, or "" if it is unknown.
     address: str
     # The client uses the loopback interface of this machine, and is not a sidecar.
     is_local: bool = False
@@ -89,7 +92,7 @@ class ConnectionPeer:
 class Client(Protocol):
     """The connection of a request."""
 
-    # How it has sent its proofs of life; None before the first one.
+    # Tracks the rhythm of this connection's heartbeats. None before the first one.
     pace: Pace | None
 
     @property
@@ -98,24 +101,27 @@ class Client(Protocol):
 
     @property
     def caller(self) -> ConnectionPeer:
-        """All that the connection tells of its peer."""
+        """What the connection reveals about its peer."""
 
     def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after it had waited for a leader from ``since_s``."""
+        """True if the client left after waiting for a leader since ``since_s``."""
 
     def belong_to(self, user: str) -> None:
         """Count the connection for this user from now on."""
 
     def end_soon(self) -> None:
-        """Close the connection after its next answer."""
+        """Close the connection after its next response."""
 
 
 def _of(names: str) -> Any:
-    return property(attrgetter(names))  # It needs no call in Python.
+    return property(attrgetter(names))  # attrgetter avoids a Python call.
 
 
 class PlainRequest(dict[Any, Any]):
-    """A whole request, with the names of aiohttp's. Like that, it stores notes."""
+    """The fast path's request, with the same attribute names as aiohttp's.
+
+    Like aiohttp's request, it is also a dict for per-request data.
+    """
 
     __slots__ = ("protocol", "sent")
 
@@ -124,7 +130,7 @@ class PlainRequest(dict[Any, Any]):
     method: str = _of("sent.method")
     raw_path: str = _of("sent.target")
     path: str = _of("rel_url.path")
-    # The path of its route.
+    # The path template of the request's route.
     template: str = _of("sent.route.template")
     match_info: Mapping[str, str] = _of("sent.match_info")
     query: MultiDictProxy[str] = _of("sent.query")

@@ -41,20 +41,21 @@ from registry.http.watchers import WATCHERS_SHARE
 from registry.support.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
-# The kernel's buffer of a connection; Linux doubles it. The first read takes all of it,
-# before any handler can refuse a body, and thousands may send at the same moment.
+# The receive buffer of a connection; Linux doubles it. It is small because the first
+# read takes all of it, before any handler can refuse a body, and thousands of clients
+# may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
-# Connections that are accepted in one turn of the event loop, which takes one per
-# listening descriptor. With a single descriptor, many clients that connect for each
-# request would wait for seconds.
+# How many connections are accepted per turn of the event loop. The loop accepts one per
+# listening descriptor, so the socket is duplicated this often. With a single
+# descriptor, many clients that connect for each request would wait for seconds.
 ACCEPTED_AT_ONCE = 8
 # The time limit for each step of a TLS handshake.
 HANDSHAKE_S = 10.0
-# How long a client may read nothing of its answers.
+# A client that reads nothing of its responses for this long is disconnected.
 STUCK_S = 30.0
-# During a stop, requests may take this share of its time.
+# During shutdown, requests in progress may take this share of ``stop_within_s``.
 ANSWERING_SHARE = 0.8
-# During a stop, this share of its time replaces STUCK_S.
+# During shutdown, this share of ``stop_within_s`` replaces STUCK_S.
 STUCK_SHARE = 0.2
 
 Admit = Callable[[], PendingConnection | RefusedConnection]
@@ -79,11 +80,11 @@ class ApiServer:
         tls: ssl.SSLContext | None = None,
         admin_socket: Path | None = None,
     ) -> None:
-        """``max_connections``: by default, what the limit on open files leaves.
+        """``max_connections`` defaults to what the limit on open files allows.
 
-        ``admin_socket``: the path of a socket for administrators on this machine.
-
-        ``plain``: let aiohttp answer every request.
+        ``admin_socket`` is the path of a Unix socket for administrators on this
+        machine. ``plain`` turns off the fast path, so that aiohttp answers every
+        request.
         """
         self._host = host
         self._port = port
@@ -126,11 +127,11 @@ class ApiServer:
         self._backlog = Backlog(context.overload, context.clock.now_s)
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
-        # Listeners on further descriptors of the same sockets.
+        # Listeners on duplicates of the same sockets.
         self._more_listeners: list[asyncio.Server] = []
         self._admin_listener: asyncio.Server | None = None
         self._sweep: asyncio.Task[None] | None = None
-        # When the stop began, in the loop's time; None: no stop has begun.
+        # When the shutdown began, on the loop's clock. None until then.
         self._stopping_since_s: float | None = None
 
     @property
@@ -142,7 +143,7 @@ class ApiServer:
         return port
 
     async def protocols(self) -> Admit:
-        """Return what makes the protocol of each connection. It is called once."""
+        """Return the protocol factory for new connections. Call this only once."""
         await self._runner.setup()
         manager = self._runner.server
         if manager is None:
@@ -225,7 +226,7 @@ class ApiServer:
                 admit, "0.0.0.0", self.port, backlog=USUAL_LENGTH
             )
         except OSError as error:
-            # Another program may have this port there.
+            # Another program may use this port on IPv4.
             log.warning("No connections by IPv4", port=self.port, reason=_reason(error))
             return ()
         self._more_listeners.append(server)
@@ -259,8 +260,9 @@ class ApiServer:
     def _with_tls(self, admit: Admit) -> asyncio.BaseProtocol:
         """Return the protocol of a new connection.
 
-        The event loop's own TLS would keep a connection beyond the limit until its
-        handshake is over, and with it a descriptor that the replica needs for its log.
+        The event loop's own TLS would keep a connection that exceeds the limit open
+        until its handshake is over, and with it a descriptor that the replica needs for
+        its log.
         """
         pending = admit()
         if isinstance(pending, RefusedConnection):
@@ -317,7 +319,7 @@ class ApiServer:
         return held.held_by(held.heaviest())
 
     def shed(self, fitting: int) -> Iterator[None]:
-        """Keep to the connections that fit into the memory; close the rest in steps."""
+        """Close connections in steps until only ``fitting`` remain in memory."""
         self._context.watchers.fitting = fitting
         return self._connections.shed(fitting)
 
@@ -335,10 +337,10 @@ class ApiServer:
         return ("connections_low",) if self._connections.are_nearly_used_up else ()
 
     def begin_stop(self) -> None:
-        """Announce the end of each connection in its next answer.
+        """Announce the end of each connection in its next response.
 
-        New connections are still accepted. It costs little, so that the lead can be
-        handed over in the same moment.
+        New connections are still accepted. This is cheap, so that leadership can be
+        transferred at the same time.
         """
         if self._listener is None or self._stopping_since_s is not None:
             return
@@ -350,9 +352,9 @@ class ApiServer:
     ) -> None:
         """End streams and blocking queries, and answer until no client is connected.
 
-        It ends ``within_s`` after ``begin_stop``, and when ``hurry`` is set. A client
-        learns from an answer that its connection ends. So no request is lost on a
-        connection that is used more often than that.
+        The wait ends ``within_s`` after ``begin_stop``, or when ``hurry`` is set. A
+        client learns from a response that its connection ends. So no request is lost on
+        a connection that is used at least once per ``within_s``.
         """
         self.begin_stop()
         if self._stopping_since_s is None:
@@ -367,7 +369,7 @@ class ApiServer:
         """Accept nothing new, answer requests in progress, and close all connections.
 
         It takes at most ``stop_within_s``. Idle connections are closed at once: call
-        ``answer_last_requests`` before to spare clients that.
+        ``answer_last_requests`` first, so that clients are warned.
         """
         if self._listener is None:
             return
@@ -386,7 +388,7 @@ class ApiServer:
             async with asyncio.timeout(self._stop_within_s):
                 # Closes idle connections at once, and waits for requests.
                 await self._runner.cleanup()
-                # Closed ones may still have an answer to send.
+                # Closed connections may still have a response to send.
                 await connections.all_closed()
         except TimeoutError:
             log.warning("Requests cut off by the stop", connections=len(connections))
@@ -398,10 +400,10 @@ def _bound(at: Path) -> socket.socket:
     """Return a socket at a path in the data directory. Raises OSError."""
     own = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        if at.is_socket():  # A replica that was killed has left it.
+        if at.is_socket():  # Left over from a replica that was killed.
             at.unlink()
         own.bind(str(at))
-        at.chmod(0o600)  # No client can come earlier: the socket does not listen yet.
+        at.chmod(0o600)  # No race: the socket does not listen yet.
     except OSError:
         own.close()
         raise
@@ -411,7 +413,7 @@ def _bound(at: Path) -> socket.socket:
 def _reason(error: OSError) -> str:
     """Return why an address cannot be bound.
 
-    Resolvers have error numbers of their own.
+    A resolver's error numbers are not errno values, so its own text is used.
     """
     if error.errno is None or isinstance(error, socket.gaierror):
         return error.strerror or str(error)

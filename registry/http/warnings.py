@@ -1,8 +1,8 @@
-"""What is probably wrong with a request that is answered all the same.
+"""Warnings about a request that succeeds, but probably contains a mistake.
 
-Parsers and handlers note plain sentences. The answer has them in the field ``warnings``
-if it is a JSON object, and in a header otherwise. The replica keeps them for ``GET
-/why``, since few clients look at an answer that says success.
+Parsers and handlers add plain sentences. The response carries them in the field
+``warnings`` if it is a JSON object, and in a header otherwise. The replica also keeps
+them for ``GET /why``, since few clients look at a successful response.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,12 +21,12 @@ MAX_WARNINGS = 10
 MAX_WARNING_CHARS = 300
 MAX_HEADER_CHARS = 1_000
 
-# Notes one sentence.
+# Adds one warning to the current request.
 Warn = Callable[[str], None]
 
 
 def ignore(_text: str) -> None:
-    """Note nothing."""
+    """Discard the warning."""
 
 
 NOTED = web.RequestKey("warnings", list[str])
@@ -45,7 +45,7 @@ def warn(request: Request, text: str) -> None:
 
 
 def warnings_of(request: Request) -> Sequence[str]:
-    """Return what was noted about a request, cut to the bounds."""
+    """Return a request's warnings, limited in number and length."""
     texts = request.get(NOTED)
     return bounded(texts) if texts else ()
 
@@ -67,7 +67,7 @@ def _printable(text: str) -> str:
 
 
 def header_of(texts: Sequence[str]) -> dict[str, str]:
-    """Return the header for an answer that is no JSON object."""
+    """Return the warning header for a response that is not a JSON object."""
     if not texts:
         return {}
     ascii_only = "; ".join(texts).encode("ascii", "backslashreplace").decode()
@@ -75,7 +75,7 @@ def header_of(texts: Sequence[str]) -> dict[str, str]:
 
 
 def add_warnings(response: web.StreamResponse, texts: Sequence[str]) -> None:
-    """Add warnings to an answer. A stream that has begun keeps its headers."""
+    """Add warnings to a response, unless its headers have been sent already."""
     if response.prepared:
         return
     if isinstance(response, web.Response) and response.content_type.endswith("json"):

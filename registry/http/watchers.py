@@ -39,18 +39,19 @@ from registry.wire.limits import LimitUse
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
-# The same for the connections that fit into the memory.
+# The share that watchers may hold of the connections that fit into memory.
 MEMORY_SHARE = 0.95
-# The memory is measured again after so many bytes to streams. If it is running out,
-# the heaviest user loses its streams for so long.
-MEASURE_EACH_BYTES, SHEDS_FOR_S = 1024**2, 0.5
+# Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If it is
+# running out, the heaviest user's streams are ended for the next SHED_FOR_S.
+MEASURE_EACH_BYTES, SHED_FOR_S = 1024**2, 0.5
 # If at least CROWD clients wait for a lock, one is woken first, and the others after
 # HEAD_START_S. Two clients are woken together, because one may be the lock's holder.
 CROWD, HEAD_START_S = 3, 0.025
-# Changes of tokens are polled for, as another thread reads their file.
+# Token changes are detected by polling, as another thread reads the tokens file.
 CHECK_TOKENS_S = 0.1
 
-# Set once a request has begun to wait for a change, and once its time is over.
+# WAS_HELD is set once a request begins to wait for a change, HAS_WAITED once the wait
+# has timed out.
 WAS_HELD = web.RequestKey("was_held", bool)
 HAS_WAITED = web.RequestKey("has_waited", bool)
 _UNTIL_S = web.RequestKey("until_s", float)
@@ -75,7 +76,7 @@ class Watchers:
     """Counts the clients that wait for changes, and admits them up to a limit."""
 
     def __init__(self, queue: TurnQueue) -> None:
-        """``queue`` is for queries that a change has woken: it may wake thousands."""
+        """``queue`` paces the woken queries, because one change may wake thousands."""
         self._queue = queue
         self._loop = asyncio.get_running_loop()
         self._parked: dict[Hashable, _Parked] = {}
@@ -84,13 +85,13 @@ class Watchers:
         self._is_closed = False
         self._random = Random(0)  # With a seed, simulations repeat exactly.
         self._held: Holdings[_Watcher] = Holdings()
-        # Returns the user of a request. The application sets it.
+        # Returns the user of a request. Set by ``create_app``.
         self.claim: Callable[[Request], str] = lambda _: ""
-        # The server sets it, once it knows how many connections it may have.
+        # The most watchers. The server sets this once it knows its connection limit.
         self.max_count = 750
-        # The connections that fit into the memory; None: not known.
+        # How many connections fit into memory, or None if that is unknown.
         self.fitting: int | None = None
-        # Returns True if the process has grown further beyond its ceiling.
+        # Returns True if the process exceeds its memory ceiling and is still growing.
         self.is_outgrowing: Callable[[], bool] = bool
         self._unmeasured_bytes, self._sheds_until_s = 0, 0.0
 
@@ -101,7 +102,11 @@ class Watchers:
 
     @property
     def _limit(self) -> int:
-        """Memory refuses only the heaviest user, whose connections then make room."""
+        """The current limit on watchers.
+
+        Low memory never pushes it below the current count. So only the heaviest user is
+        refused, and closing that user's connections makes room.
+        """
         if self.fitting is None:
             return self.max_count
         return min(self.max_count, max(self.count, int(MEMORY_SHARE * self.fitting)))
@@ -119,15 +124,15 @@ class Watchers:
         return self._held.held_by(user)
 
     def may_send(self, request: Request, size_bytes: int) -> bool:
-        """False if a stream must end instead, as unread events fill the memory.
+        """False if a stream must end instead, because unread events are filling memory.
 
-        One broadcast to thousands of clients that do not read could exhaust it.
+        One broadcast to thousands of clients that do not read could exhaust the memory.
         """
         self._unmeasured_bytes += size_bytes
         if self._unmeasured_bytes >= MEASURE_EACH_BYTES:
             self._unmeasured_bytes = 0
             if self.is_outgrowing():
-                self._sheds_until_s = self._loop.time() + SHEDS_FOR_S
+                self._sheds_until_s = self._loop.time() + SHED_FOR_S
         if not self._sheds_until_s:
             return True
         if self._loop.time() >= self._sheds_until_s:
@@ -139,9 +144,10 @@ class Watchers:
     def admitted(
         self, request: web.Request, listener: ConnectionListener, wake: Wake
     ) -> Iterator[None]:
-        """Count a client while the block lasts. Raises TooManyWatchers.
+        """Count a client as a watcher during the block. Raises TooManyWatchers.
 
-        ``listener`` hears of changes of its connection, and ``wake`` of its rights.
+        ``listener`` gets the connection's events. ``wake`` is called if the client's
+        permissions change.
         """
         connection = cast(ApiProtocol, request.protocol)
         watcher = self._admit(request)
@@ -160,7 +166,7 @@ class Watchers:
                 yield from seen_in(*request[ASKED])
 
     def _waiting(self) -> Iterator[tuple[Request, Wake]]:
-        """Yield each request that still waits when its turn comes."""
+        """Yield the waiting requests, except those that finish meanwhile."""
         yield from filter(None, map(self._admitted.get, list(self._admitted)))
         for key, parked in list(self._parked.items()):
             for wake in list(parked.requests):
@@ -169,7 +175,7 @@ class Watchers:
                     yield request, partial(self._wake, key, wake)
 
     async def follow_tokens(self, gate: Gate, lane: Lane) -> None:
-        """Wake the clients whose rights have changed, until cancelled."""
+        """Wake the clients whose permissions have changed, until cancelled."""
         swept = None
         while True:
             await asyncio.sleep(CHECK_TOKENS_S)
@@ -180,7 +186,7 @@ class Watchers:
                 try:
                     if judge_again(request):
                         wake()
-                except RegistryError:  # The request will meet the same error.
+                except RegistryError:  # The request will raise the same error.
                     wake()
                 await lane.pause()
 
@@ -189,8 +195,8 @@ class Watchers:
     ) -> T | None:
         """Count a request as a watcher until ``waiting`` is done, then wait for a turn.
 
-        ``waiting`` is cancelled if the client goes, or its rights change. Raises
-        TooManyWatchers, or like ``judge_again``.
+        ``waiting`` is cancelled if the client disconnects, or its permissions change.
+        Raises TooManyWatchers, or like ``judge_again``.
         """
         try:
             with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
@@ -223,7 +229,7 @@ class Watchers:
         return partial(self._remove, key, wake)
 
     async def sit_out(self, request: web.Request, held: Held) -> None:
-        """Like ``park``, for aiohttp. It is cancelled if the client goes."""
+        """Like ``park``, for aiohttp. It is cancelled if the client disconnects."""
         connection, woken = cast(ApiProtocol, request.protocol), asyncio.Event()
         leave = self.park(request, held, woken.set)
         lost = CancelWhenLost(cast(asyncio.Task[None], asyncio.current_task()))
@@ -252,9 +258,9 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Give one request a head start, so that the crowd does not slow the winner.
+        """Give one request a head start, so that the others do not slow it down.
 
-        The others mostly find the race decided, and do not run. The first is chosen at
+        The others mostly find the race decided, and do not try. The first is chosen at
         random, so that no client always loses.
         """
         parked = self._parked.get(key)
@@ -294,7 +300,7 @@ class Watchers:
                 parked.change.cancel()
 
     def counters(self) -> dict[str, float]:
-        """Return the numbers that a scrape shows."""
+        """Return the values of the metrics."""
         return {"registry_watchers": self.count}
 
 

@@ -1,1 +1,1 @@
-"""Authentication and authorization: tokens, client certificates and their rights."""
+"""Authentication and authorization: tokens, client certificates and permissions."""

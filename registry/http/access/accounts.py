@@ -1,4 +1,4 @@
-"""The entries that name accounts of an issuer. Pure.
+"""Token entries that grant permissions to the accounts of an OIDC issuer. No I/O.
 
 An account is a ServiceAccount of Kubernetes, or another subject of an OIDC issuer, such
 as a person. It gets the permissions of all entries that match it or one of its groups.
@@ -17,7 +17,8 @@ from registry.http.access.grants import Grant, RateLimit, Right
 from registry.http.access.patterns import Patterns
 from registry.state.catalog.tokens.entries import TokenEntry
 
-# The issuer of entries that name none. By default it is the replica's own cluster.
+# The default issuer of an entry. Unless configured, it is the Kubernetes cluster that
+# the replica runs in.
 KUBERNETES = "kubernetes"
 AUDIENCE = "service-registry"
 GROUPS_CLAIM = "groups"
@@ -28,7 +29,7 @@ ACCOUNT_PATTERN = re.compile(r"[a-z0-9*-]{1,63}/[a-z0-9*.-]{1,253}")
 _ACCOUNT = re.compile(ACCOUNT_PREFIX + r"([a-z0-9-]{1,63}):([a-z0-9.-]{1,253})")
 _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
-# A Content-Security-Policy can name no other hosts.
+# Matches only the hosts that a Content-Security-Policy can express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
 # A namespace contains none of . _ : ~, so these characters show where it ends.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
@@ -36,7 +37,7 @@ _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
 
 class KeySource(NamedTuple):
-    """Where keys come from."""
+    """Where an issuer's signing keys are loaded from."""
 
     url: str
     keys_url: str
@@ -44,22 +45,23 @@ class KeySource(NamedTuple):
 
 
 class Issuer(msgspec.Struct, frozen=True):
-    """A table ``[[issuer]]``."""
+    """An ``[[issuer]]`` table of the tokens file."""
 
     name: str = KUBERNETES
-    # The claim `iss`. Empty: the API server of the replica's pod says it.
+    # The expected `iss` claim. If empty, it is read from the API server of the
+    # replica's pod.
     url: str = ""
     audience: str | None = None
-    # Either one replaces the discovery of the keys.
+    # Setting either of these two skips OIDC discovery of the keys.
     keys_url: str = ""
     keys_file: str = ""
     # For the requests to `url` and `keys_url`.
     ca_file: str = ""
     token_file: str = ""
-    # With this public client, people log in. They send its ID tokens.
+    # The public OAuth client that people log in with. They then send its ID tokens.
     client_id: str = ""
     scopes: tuple[str, ...] = ("profile", "email")
-    # Where the console gets tokens, if that is not on the host of `url`.
+    # The console's token endpoint. Needed only if it is not on the host of `url`.
     token_url: str = ""
     groups_claim: str = GROUPS_CLAIM
     name_claim: str = ""
@@ -70,12 +72,16 @@ class Issuer(msgspec.Struct, frozen=True):
 
     @property
     def naming_claim(self) -> str:
-        """The claim that names a token's holder; empty: its subject does."""
+        """The claim that names a token's holder. If empty, the subject is used."""
         return self.name_claim or ("preferred_username" if self.client_id else "")
 
     @property
     def discovery_url(self) -> str:
-        """SAP's Identity Authentication can have another `iss` for each client."""
+        """The OIDC discovery URL.
+
+        It includes the client id, because SAP's Identity Authentication can have a
+        different `iss` for each client.
+        """
         query = self.client_id and f"?{urlencode({'client_id': self.client_id})}"
         return self.url.rstrip("/") + DISCOVERY_PATH + query
 
@@ -136,7 +142,7 @@ class Account(NamedTuple):
 
     namespace: str
     name: str
-    # Each with the name of its issuer, as issuers may read different claims.
+    # (issuer name, group) pairs, because issuers may read groups from different claims.
     groups: tuple[tuple[str, str], ...] = ()
 
     @classmethod
@@ -146,14 +152,14 @@ class Account(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """The field of an entry that can name it."""
+        """The field of a token entry that can match this account."""
         return "service_account" if self.namespace else "subject"
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
 
     def fill_in(self, pattern: str) -> str:
-        """Replace the placeholders in one of the services of a right."""
+        """Replace the placeholders in a permission's service pattern."""
         pattern = pattern.replace("{namespace}", self.namespace)
         return pattern.replace("{name}", self.name)
 
@@ -165,12 +171,12 @@ class AccountEntry:
     issuer: str
     kind: str
     patterns: tuple[str, ...]
-    # Its services may contain placeholders.
+    # The grant's service patterns may contain placeholders.
     grant: Grant
 
 
 class AccountIndex[T]:
-    """Finds the entries that match an account, however many others there are."""
+    """Finds the entries that match an account without scanning all entries."""
 
     def __init__(self) -> None:
         self._values: list[T] = []
@@ -199,15 +205,16 @@ class AccountIndex[T]:
 
 
 def is_confined(pattern: str) -> bool:
-    """True if accounts of two namespaces never get the same service from this.
+    """True if the pattern never expands to one service for two different namespaces.
 
-    ``{namespace}-{name}`` is not: it gives a-b-c to both a-b/c and a/b-c.
+    ``{namespace}-{name}`` is not confined: it expands to a-b-c for both a-b/c and
+    a/b-c.
     """
     return any(form.fullmatch(pattern) for form in (_NAMESPACE_FIRST, _NAMESPACE_LAST))
 
 
 def joined(client: str, account: Account, grants: Sequence[Grant]) -> Grant:
-    """Return the sum of the rights of entries, with the highest limit that is set."""
+    """Return the union of the grants, with the highest rate limit that is set."""
 
     def services(right: Right) -> tuple[str, ...]:
         patterns = (pattern for grant in grants for pattern in grant.services[right])

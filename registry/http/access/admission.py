@@ -1,15 +1,17 @@
-"""Admits a new request, although this replica may lack the cluster's newest tokens.
+"""Authenticates a request, although this replica may lack the cluster's newest tokens.
 
-1. Before it refuses a client that the cluster may know, the replica catches up. If it
+1. Before the replica refuses a client whose token may be new, it catches up. If it
    cannot, the client is told to try again.
 2. A known token needs no leader. But the disk of a starting replica may hold tokens
-   that were removed long ago. Until it has caught up, they may only read, and only
-   while no leader is heard.
-3. After a restart, only a leader can tell whether the end of the log is committed. If
-   that part changes a token, this replica may have applied it before. So the cluster's
-   tokens wait for it. They also wait while a replica refills an empty disk.
-4. A client of keys waits for a leader, as it does with a token of the file. It knows no
-   other replica, and Spring takes every 5xx for an empty folder.
+   that were removed long ago. Until the replica has caught up, stored tokens may only
+   read, and only while it has no contact with a leader.
+3. After a restart, only a leader can confirm that the end of the log is committed. If
+   those entries change a token, this replica may have applied them before the restart.
+   So the cluster's tokens are not accepted until those entries are applied, nor while a
+   replica refills an empty disk.
+4. A client of the key-value store waits for a leader, as it does with a token from the
+   tokens file. It has no other replica to try, and Spring treats every 5xx as an empty
+   folder.
 """
 
 import asyncio
@@ -29,7 +31,7 @@ from registry.state.catalog.commands import SetToken
 from registry.state.catalog.tokens.entries import BY_SECRET
 from registry.state.catalog.tokens.store import UNMARKED_ANNOUNCED
 
-# ``Gate.admit``, or a function that answers and raises like it.
+# ``Gate.admit``, or a function with the same results and exceptions.
 Admit = Callable[[ConnectionPeer, str | None], Grant | None]
 # Each log entry that changes a token contains these bytes.
 _SETS_TOKEN = str(SetToken.__struct_config__.tag).encode()
@@ -38,7 +40,7 @@ RETRY_S = 0.2
 
 
 class Admission:
-    """The gate, with the waits that the cluster's tokens need."""
+    """Wraps the gate, and waits for the replica to catch up where tokens require it."""
 
     def __init__(
         self, gate: Gate, context: ReplicaContext, consensus: Consensus
@@ -58,9 +60,9 @@ class Admission:
         is_read: bool,
         deadline_s: Callable[[], float] | None = None,
     ) -> Grant | None:
-        """Return what ``admit`` says. Also raises TokenUnconfirmed.
+        """Return the result of ``admit``. May also raise TokenUnconfirmed.
 
-        With ``deadline_s``, it keeps trying to catch up until then.
+        With ``deadline_s``, keep trying to catch up until that deadline.
         """
         try:
             grant = admit(caller, authorization)
@@ -76,7 +78,8 @@ class Admission:
                     known = None
                 if not self._may_be_new(caller, authorization):
                     return grant
-                # A known client may have just got its rights, but it needs no leader.
+                # A known client may just have been given permissions, so try to catch
+                # up. If that fails, it does not wait for a leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant
@@ -100,12 +103,12 @@ class Admission:
         if self._has_caught_up or not grant.is_of_cluster:
             return True
         if (view := self._context.view()).caught_up:
-            self._has_caught_up = True  # This lasts, and the view is costly.
+            self._has_caught_up = True  # Cached: it stays true, and the view is costly.
             return True
         return is_read and is_leader_silent(view) and self._has_former_tokens()
 
     def _has_former_tokens(self) -> bool:
-        """True once it has applied each change of tokens from before its restart."""
+        """True once all token changes from before the restart are applied again."""
         self._has_replayed = self._has_replayed or not self._may_apply(_SETS_TOKEN)
         return self._has_replayed
 
@@ -123,7 +126,8 @@ class Admission:
             return False
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
-        # Every member applies that mark in time, but its disk may have been lost since.
+        # Every member applies that mark before such a token is added, but this member
+        # may have lost its disk since.
         view, rules = self._context.view(), catalog.rules
         if view.caught_up or not file.allows_cluster_tokens:
             return False

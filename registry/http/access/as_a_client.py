@@ -1,7 +1,7 @@
 """Checks the certificate of the HTTP port as a client does: by a handshake in memory.
 
-Which authorities clients trust is not known here. As the command line does, we take
-those of the system or of SSL_CERT_FILE, and the one beside the certificate.
+We do not know which CAs the clients trust. Like the command line, we use the system's
+CAs or SSL_CERT_FILE, plus the CA file in the certificate's directory.
 """
 
 import ssl
@@ -11,8 +11,8 @@ from pathlib import Path
 
 from registry.support.outbound import client_tls
 
-# Where cert-manager and docs/operations/security.md put the authority: beside the
-# certificate.
+# cert-manager and docs/operations/security.md put the CA file next to the certificate,
+# under one of these names.
 AUTHORITIES = ("ca.crt", "ca.pem")
 
 
@@ -28,10 +28,11 @@ class Flaws:
     authority: str
 
     def worse_than(self, former: Flaws) -> str:
-        """Return what is wrong here but was right with the former certificate.
+        """Return the flaws that the former certificate did not have.
 
-        An authority or a name may be missing on purpose: clients may come by the name
-        of a load balancer. If the former certificate is of no use, nothing is worse.
+        A CA or a name may be missing on purpose: clients may connect through the name
+        of a load balancer. If the former certificate was itself invalid, no flaw
+        counts.
         """
         if former.itself:
             return ""
@@ -51,7 +52,8 @@ def flaws_of(
 ) -> Flaws:
     """Return what a client of ``host`` finds wrong with the certificate that we serve.
 
-    ``content`` is what its file held when it was loaded. An empty host is not checked.
+    ``content`` is the text of ``cert_file`` at the time it was loaded. An empty host is
+    not checked.
     """
     served = client_tls.verifying(pem=content)
     served.check_hostname = False
@@ -59,22 +61,22 @@ def flaws_of(
         return Flaws(itself, "", "")
     served.check_hostname = bool(host)
     name = _refusal(serving, served, host) if host else ""
-    authority = _refusal(serving, _usual(cert_file))
+    authority = _refusal(serving, _default_trust(cert_file))
     where = f"among the system's, nor in {' or '.join(AUTHORITIES)} beside it"
     return Flaws("", name, authority and f"its authority is not {where} ({authority})")
 
 
-def _usual(cert_file: Path) -> ssl.SSLContext:
+def _default_trust(cert_file: Path) -> ssl.SSLContext:
     context = client_tls.verifying()
     context.check_hostname = False
     for file in map(cert_file.with_name, AUTHORITIES):
-        with suppress(OSError):  # No such file: a public authority has signed.
+        with suppress(OSError):  # The file is absent if the CA is a public one.
             context.load_verify_locations(file)
     return context
 
 
 def _refusal(serving: ssl.SSLContext, trust: ssl.SSLContext, host: str = "") -> str:
-    """Return why such a client refuses our certificate, or an empty text."""
+    """Return why a client that uses ``trust`` refuses our certificate, or ""."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = serving.wrap_bio(to_server, to_client, server_side=True)
     client = trust.wrap_bio(to_client, to_server, server_hostname=host or None)

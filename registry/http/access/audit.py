@@ -1,10 +1,10 @@
 """The audit log: a line for each change, and for each refused request.
 
-Only some refusals of each code are logged in a second, or a client that guesses tokens
-would hide the other lines. The next line says how many are missing.
+Refusals are rate-limited per error code, or a client that guesses tokens would drown
+out the other lines. The next line that is logged says how many were skipped.
 
 The newest records also stay in memory, whatever the log level. Each kind has its own
-room there, so that frequent records cannot push out rare ones.
+memory budget, so that frequent records cannot push out rare ones.
 """
 
 from collections import Counter, deque
@@ -21,9 +21,9 @@ from registry.http.request import Request
 from registry.ports import Clock
 from registry.wire.audit import KINDS, AuditKind
 
-# Lines for refusals of one code in a second.
+# The most refusals that are logged per second for each error code.
 MAX_REFUSALS = 10
-# The memory for the records of one kind, and what a record takes besides its texts.
+# The memory budget for each kind of record, and a record's size without its strings.
 MAX_KIND_BYTES = 2 * 1024 * 1024
 RECORD_BYTES = 800
 
@@ -31,13 +31,13 @@ _log = structlog.stdlib.get_logger("registry.audit")
 
 
 class Kept(msgspec.Struct, gc=False):
-    """A record in memory. Its reader must redact ``fields``; few are ever read."""
+    """A record in memory. Few are ever read, so the reader must redact ``fields``."""
 
     at_ms: int
     kind: AuditKind
     fields: dict[str, str]
     size_bytes: int
-    # Refusals that were left out, within a second after this one.
+    # The number of refusals that were skipped within a second after this record.
     left_out: int = 0
 
 
@@ -49,12 +49,12 @@ class Audit:
         self._second = 0
         # Refusals in this second, by code.
         self._refused: Counter[str] = Counter()
-        # Refusals that are not in the log, since the last line of their code.
+        # By code, the refusals that were skipped since the last line for that code.
         self._left_out: Counter[str] = Counter()
         self._kept = {kind: deque[Kept]() for kind in KINDS}
         self._kept_bytes = dict.fromkeys(KINDS, 0)
         self.started_ms = clock.wall_ms()
-        # No record of a later time was dropped from memory.
+        # By kind, the time after which all records are still in memory.
         self.complete_after_ms = dict.fromkeys(KINDS, self.started_ms)
 
     def done(
@@ -66,7 +66,7 @@ class Audit:
     def refused(
         self, request: Request, path: str, client: str, code: str, kind: AuditKind
     ) -> None:
-        """Record a failure. It keeps its ``kind`` if it may have taken effect."""
+        """Record a failure as a refusal, or as ``kind`` if it may take effect."""
         if code != OutcomeUnknown.code:
             kind = "refusal"
         if (more := self._count(code)) is not None:
@@ -79,7 +79,7 @@ class Audit:
     def refused_call(
         self, remote: str, method: str, client: str, code: str, service: str = ""
     ) -> None:
-        """Record a refused call of gRPC, or one of the services that it asks for."""
+        """Record that a gRPC call, or one of the services it asks for, was refused."""
         if (more := self._count(code)) is not None:
             subject = {"of_name": service} if service else {}
             fields = _fields(client, remote, f"gRPC {method}", code)
@@ -100,13 +100,13 @@ class Audit:
         return sorted(found, key=attrgetter("at_ms"), reverse=True)
 
     def left_out_since(self, since_ms: int) -> int:
-        """Count the refusals that are missing between the kept ones, to the second."""
+        """Count the skipped refusals since a time, with a precision of one second."""
         return sum(
             one.left_out for one in self.find(["refusal"], None, since_ms - 1000)
         )
 
     def _count(self, code: str) -> dict[str, int] | None:
-        """Return what the line of a refusal adds; None: it is left out."""
+        """Count a refusal. Return extra fields for its line, or None to skip it."""
         second = int(self._clock.now_s())
         if second != self._second:
             self._second = second

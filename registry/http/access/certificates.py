@@ -1,8 +1,9 @@
 """TLS certificates of the HTTP port, renewed without a restart.
 
-The listener keeps one TLS context, which hands each new connection to the newest one.
-That must happen before the handshake: OpenSSL resumes sessions of TLS 1.2 from the
-context that a connection begins with, and does not verify their certificates again.
+The listener keeps one TLS context, which delegates each new connection to the most
+recently loaded context. That must happen before the handshake: OpenSSL resumes sessions
+of TLS 1.2 from the context that a connection begins with, and does not verify their
+certificates again.
 """
 
 import asyncio
@@ -37,7 +38,7 @@ class TlsFiles:
 
 @dataclass(frozen=True, slots=True)
 class Pem:
-    """What these files hold, for a library that takes no context of ``ssl``."""
+    """The contents of the TLS files, for libraries that take no ``SSLContext``."""
 
     certificate: bytes
     key: bytes = field(repr=False)
@@ -45,7 +46,7 @@ class Pem:
 
 
 class _Listening(ssl.SSLContext):
-    """The context of a listener: ``newest`` makes its connections."""
+    """A listener's context, which delegates new connections to ``newest``."""
 
     newest: ssl.SSLContext
 
@@ -55,16 +56,21 @@ class _Listening(ssl.SSLContext):
 
 
 class Certificates:
-    """Invariant: the context of new connections was read whole, and its files match."""
+    """Loads and renews the certificates.
+
+    Invariant: new connections use a fully loaded context whose certificate and key
+    match.
+    """
 
     def __init__(
         self, files: TlsFiles, *, are_clients_known_otherwise: bool, host: str = ""
     ) -> None:
         """Raises ValueError like ``renew``.
 
-        ``are_clients_known_otherwise``: by tokens, so client certificates are optional.
-        Otherwise every client needs one if there is a ``client_ca_file``. ``host`` is
-        the name under which this replica advertises itself, if there is one.
+        ``are_clients_known_otherwise`` means that clients can authenticate with tokens,
+        so client certificates are optional. Otherwise every client needs one if there
+        is a ``client_ca_file``. ``host`` is the name under which this replica
+        advertises itself, if there is one.
         """
         self._files = files
         self._is_optional = are_clients_known_otherwise
@@ -106,7 +112,7 @@ class Certificates:
         return Pem(certificate, key, authority[0] if authority else None)
 
     def _load(self) -> tuple[ssl.SSLContext, str]:
-        """Return the context, and what the file of the certificate holds."""
+        """Return a new context, and the text of the certificate file."""
         files = self._files
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -123,7 +129,8 @@ class Certificates:
             # a removed authority, would stay valid.
             context.options |= ssl.OP_NO_TICKET
             context.num_tickets = 0
-            # No partial chains: a certificate grants rights, so it must lead to a root.
+            # No partial chains: a certificate grants permissions, so it must lead to a
+            # root CA.
             context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
             with _reading(f"the clients' authority {files.client_ca_file}"):
                 require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True)
@@ -135,7 +142,7 @@ class Certificates:
 
 
 def caller_at(transport: asyncio.BaseTransport, remote: str) -> ConnectionPeer:
-    """Return what a connection tells of its peer, whose address is ``remote``."""
+    """Describe the peer of a connection. ``remote`` is the peer's address."""
     wire = transport.get_extra_info("socket")
     return ConnectionPeer(
         remote,

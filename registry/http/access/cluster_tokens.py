@@ -1,7 +1,7 @@
 """The grants of the tokens that the cluster stores.
 
-A grant is made at its first use, so a snapshot with many tokens stalls nothing. If an
-entry in use changes or expires, the gate judges all clients again.
+A grant is built on first use, so loading a snapshot with many tokens does not stall the
+replica. If an entry in use changes or expires, the gate re-checks all clients.
 """
 
 import asyncio
@@ -24,12 +24,12 @@ from registry.state.catalog.tokens.entries import (
 )
 from registry.state.catalog.tokens.store import UNMARKED_ALLOWED, StoredTokens
 
-# The wall clock may be set, so an expiry is polled for.
+# The wall clock can jump, so expiry is detected by polling.
 CHECK_EVERY_S = 0.2
 
 
 class ClusterTokens(Listener):
-    """Invariant: each of ``_grants`` is that of a present entry before its expiry."""
+    """Invariant: every grant in ``_grants`` belongs to a stored, unexpired entry."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class ClusterTokens(Listener):
         return self._catalog.tokens
 
     def of_digest(self, digest: bytes) -> Grant | None:
-        """Return what a secret permits; None: it is unknown, or has expired."""
+        """Return a secret's grant, or None if the secret is unknown or has expired."""
         grant = self._by_digest.get(digest)
         if grant is None and (grant := self._grant(BY_SECRET + digest.hex())):
             self._by_digest[digest] = grant
@@ -91,14 +91,14 @@ class ClusterTokens(Listener):
         return {issuer for one, issuer in self._indexed.items() if one in present}
 
     def has_lost_keys(self, identity: str) -> bool:
-        """True if an entry had rights for keys until it changed, ended or expired."""
+        """True if an entry lost key permissions through a change, removal or expiry."""
         found = self.store.by_identity.get(identity)
         if found is not None and found.entry.has_keys:
             return self.has_expired(found)
         return identity in self.store.lost_keys
 
     def why_ended(self, identity: str) -> FormerToken | None:
-        """Return the name of a former entry, and how it has ended."""
+        """Return the name of a former entry, and whether it expired or was removed."""
         if (found := self.store.by_identity.get(identity)) is not None:
             expired = FormerToken(found.entry.name, "expired")
             return expired if self.has_expired(found) else None
@@ -115,7 +115,7 @@ class ClusterTokens(Listener):
         if len(self._indexed) > 2 * stored:
             self._index_accounts()
         in_use = [one for one in entries if self._grants.pop(one.identity, None)]
-        # A secret that no client has sent yet leaves all cached answers valid.
+        # Changing a secret that no client has used leaves all cached responses valid.
         if in_use or not all(one.sha256 for one in entries):
             self._renew()
 

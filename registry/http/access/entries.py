@@ -1,4 +1,4 @@
-"""The rules for an entry, in the tokens file or in the cluster, and its grant. Pure."""
+"""Validates a token entry (of the file or the cluster) and builds its grant. No I/O."""
 
 import hashlib
 import re
@@ -29,15 +29,15 @@ from registry.support.names.remote_names import (
 MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
-# A token that was made for keys: a replica that does not know it must refuse it.
+# Marks a token for the key-value store. A replica must refuse it if it is unknown.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
-# A token that was made in the cluster: a replica that does not know it may be behind.
+# Marks a token that the cluster stores. If it is unknown, the replica may be behind.
 CLUSTER_PREFIX = f"{TOKEN_PREFIX}cluster_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 # A script with an empty variable would write this digest, and every request without a
 # token would match it.
 _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
-# A service's name, or the beginning of a name with a star.
+# A service's name, or a prefix of a name followed by a star.
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
 _LINK_PATTERN = re.compile(rf"{DATACENTER_PATTERN}\*?|\*")
 # The prefix that OpenSSL prints in front of a name.
@@ -108,7 +108,7 @@ def _mistakes(of: TokenEntry) -> list[str]:
 
 
 def _broken_rule(right: Right, pattern: str) -> str:
-    """Return what is wrong with a pattern of a right; empty: nothing."""
+    """Return what is wrong with a permission's pattern, or "" if it is valid."""
     if right is Right.LINK:
         if _LINK_PATTERN.fullmatch(pattern):
             return ""
@@ -146,7 +146,8 @@ def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
     if of.service_account:
         who = "accounts of namespaces that it does not name"
         advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
-    # With a failover, the copies of any datacenter can take the calls of any service.
+    # LINK is included because, in a failover, the copies from any datacenter can take
+    # the calls of any service.
     for right in (Right.ADMIN, Right.BACKUP, Right.LINK):
         if getattr(of, right):
             yield f"gives {right} to {who}: {advice}"

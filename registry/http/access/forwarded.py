@@ -22,7 +22,7 @@ _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 
 
 def named_address(headers: Mapping[str, str]) -> str:
-    """Return the first address that a proxy names, or "". A client can claim any."""
+    """Return the first client address in the proxy headers, or "". It can be forged."""
     forwarded = _FOR.search(headers.get("Forwarded", ""))
     for named in (
         headers.get("X-Forwarded-For", "").partition(",")[0],
@@ -35,7 +35,7 @@ def named_address(headers: Mapping[str, str]) -> str:
 
 
 def _address(text: str) -> str:
-    """Return an IP address that may have a port; empty if it is something else."""
+    """Return the IP address in ``text`` without its port, or "" if there is none."""
     if len(text) > MAX_HOST_LENGTH or "%" in text:
         return ""
     without_port, _ = split_host_port(text) or (text, 0)

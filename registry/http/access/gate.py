@@ -4,8 +4,8 @@ Without a file of tokens, every client may register and read services. Only clie
 this machine may do more. With such a file, every client needs a token or a certificate,
 except on the socket in the data directory: the directory's permissions protect it.
 
-The cluster's tokens count only beside a file. If both know a secret or a certificate,
-the file decides. An account gets the rights of both.
+The cluster's tokens are valid only if there is also a tokens file. If both know a
+secret or a certificate, the file decides. An account gets the permissions of both.
 """
 
 import base64
@@ -48,24 +48,25 @@ from registry.support.parsing.text_files import toml_texts
 from registry.wire.login import MAX_TOKEN_CHARS
 
 LOCAL = Grant("this machine", {}, is_admin=True)
-# A wait for changes ends so long before its token expires.
+# A stream or blocking query ends this long before its token expires.
 END_EARLY_S = 2.0
-_AROUND = " \t\"'"
-SEND_ONE = "send a token as 'Authorization: Bearer TOKEN'"
+_PADDING = " \t\"'"
+TOKEN_ADVICE = "send a token as 'Authorization: Bearer TOKEN'"
 # A refusal names at most this many services in its advice.
 MAX_ADVISED = 10
 
 
 class Gate:
-    """Invariant: ``tokens`` is the content of the file when it was last valid.
+    """Maps a client's token or certificate to its grant.
 
-    A grant holds until it expires, or until ``tokens`` is another object.
+    Invariant: ``tokens`` is the last valid content of the tokens file. A grant is valid
+    until it expires, or until ``tokens`` is replaced by another object.
     """
 
     def __init__(
         self, tokens: Tokens | None = None, wall_s: Callable[[], float] = time.time
     ) -> None:
-        """``tokens``: None if clients need none."""
+        """``tokens`` is None if clients need no token."""
         self.tokens = tokens
         self.wall_s = wall_s
         self.logins = Logins()
@@ -74,11 +75,11 @@ class Gate:
         self.used: set[tuple[str, ...]] = set()
         self._with_accounts: tuple[Tokens, Tokens] | None = None
         self._renewing = threading.Lock()
-        # The tokens with rights for keys that were removed while this process runs, by
-        # their digests, oldest first.
+        # The tokens with key permissions that were removed since this process started,
+        # by digest, oldest first.
         self._removed: dict[bytes, Grant] = {}
-        # The names of all secrets and certificates that have left the file while this
-        # process runs, by identity, oldest first.
+        # The names of the secrets and certificates that were removed from the file
+        # since this process started, by identity, oldest first.
         self._former_names: dict[str, str] = {}
 
     def follow(self, context: ReplicaContext) -> None:
@@ -87,7 +88,10 @@ class Gate:
         self._with_accounts = None
 
     def renew(self, tokens: Tokens | None = None) -> None:
-        """Have all clients judged again, by new tokens or new keys; in any thread."""
+        """Invalidate all grants after a change of tokens or signing keys.
+
+        Any thread may call this.
+        """
         with self._renewing:
             if tokens is not None and self.tokens is not None:
                 removed = self._removed | {
@@ -106,7 +110,7 @@ class Gate:
     def longest_wait_s(self, grant: Grant | None, wanted_s: float) -> float:
         """Return how long a stream or a blocking query may last.
 
-        It ends in the usual way while its token is valid, so that the client comes back
+        It ends normally while the token is still valid, so that the client reconnects
         with its renewed token and sees no error.
         """
         if grant is None or grant.expires_s is None:
@@ -126,14 +130,14 @@ class Gate:
         return [issuer for issuer in issuers if issuer.client_id]
 
     def digest(self) -> str:
-        """Return the ``Tokens.digest`` in force; without tokens, a word of its own."""
+        """Return the current ``Tokens.digest``, or "open" if tokens are off."""
         return "open" if self.tokens is None else self.tokens.digest
 
     def admit(self, caller: ConnectionPeer, authorization: str | None) -> Grant | None:
-        """Return what the client may do; None: only what needs no token.
+        """Return the client's grant, or None if it may only do what needs no token.
 
-        Raises TokenRequired, UnknownToken or KeysMissing. It judges by this replica's
-        state, so a new request needs ``Admission``.
+        Raises TokenRequired, UnknownToken or KeysMissing. This looks only at the
+        replica's local state, so a new request must go through ``Admission``.
         """
         if caller.is_by_socket:
             return LOCAL
@@ -168,7 +172,7 @@ class Gate:
         return found
 
     def _of_certificate(self, caller: ConnectionPeer, file: Tokens) -> Grant | None:
-        """The first known name decides, but the file's administrator always gets in."""
+        """Use the first known name, but an admin entry in the file always wins."""
         found = file.of_certificate(caller.names)
         if self.cluster is None or (found is not None and found.is_admin):
             return found
@@ -218,22 +222,23 @@ class Gate:
                 "the registry does not know this token; it may have been removed"
             )
         if header:
-            raise UnknownToken(f"the header Authorization has no token: {SEND_ONE}")
+            raise UnknownToken(f"the header Authorization has no token: {TOKEN_ADVICE}")
         if caller.names:
             names = ", ".join(islice(caller.names, MAX_ADVISED))
             raise TokenRequired(
                 f"{listed_in} has no entry for your certificate ({names}): add"
-                f" one, or {SEND_ONE}"
+                f" one, or {TOKEN_ADVICE}"
             )
-        raise TokenRequired(SEND_ONE)
+        raise TokenRequired(TOKEN_ADVICE)
 
     def former(
         self, caller: ConnectionPeer, authorization: str | None
     ) -> FormerToken | None:
-        """Say how the token of a refused client has ended; None: it is a stranger.
+        """Say why a refused client's token is no longer valid; None if it never was.
 
-        The cluster keeps tombstones of its own tokens. A file keeps none, so a restart
-        loses the names that have left it. But the log has recorded their use.
+        The cluster keeps tombstones of its own tokens. The file keeps none, so a
+        restart forgets the names of its removed entries. But the log still records
+        their use.
         """
         token, cluster = token_of(authorization or ""), self.cluster
         if cluster is None or self.tokens is None:
@@ -246,7 +251,7 @@ class Gate:
                 found = next(filter(None, ends), None)
                 return found or self.logins.former(token, tokens, now_s)
         identities = _identities(caller, token)
-        if token.startswith(CLUSTER_PREFIX):  # Its certificate was not judged.
+        if token.startswith(CLUSTER_PREFIX):  # The gate ignored its certificate.
             del identities[1:]
         for one in identities:
             if ended := cluster.why_ended(one):
@@ -258,11 +263,12 @@ class Gate:
     def admit_optional(
         self, caller: ConnectionPeer, authorization: str | None, right: Right
     ) -> Grant | None:
-        """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
+        """Like ``admit``, but return ``STRANGER`` for a client that lacks ``right``.
 
-        The right is one for keys. It raises only for a signed token whose account has
-        the right, for a client that had the right once, and for an unknown token that
-        was made for keys or in the cluster. Such a client counts on a true answer.
+        ``right`` is a permission for keys. This raises only for a signed token whose
+        account has the permission, for a client that used to have it, and for an
+        unknown token that was made for keys or by the cluster. Such a client relies on
+        a truthful response.
         """
         token = token_of(authorization or "")
         try:
@@ -325,7 +331,7 @@ def demand(
 ) -> None:
     """Raise NotPermitted or LocalOnly unless this is permitted for all services.
 
-    ``is_local``: without tokens it is only permitted from this machine.
+    With ``is_local``, a replica without tokens permits it only from its own machine.
     """
     if grant is None:
         if is_local:
@@ -334,7 +340,7 @@ def demand(
                 " pod in which the replica runs: do it there, or set up tokens"
             )
         return
-    if len(services) == 1 and grant.allows(right, services[0]):  # A shortcut.
+    if len(services) == 1 and grant.allows(right, services[0]):  # Fast path.
         return
     refused = [needed_for(right, s) for s in services if not grant.allows(right, s)]
     if refused:
@@ -355,9 +361,9 @@ def demand_tree(grant: Grant | None, right: Right, prefix: str) -> None:
 
 
 def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
-    """As ``demand``, for services that the client has not named itself.
+    """Like ``demand``, for services that the client did not name in its request.
 
-    The refusal names only those that the client may discover.
+    The refusal names only the services that the client may discover.
     """
     if grant is None or all(grant.allows(right, name) for name in services):
         return
@@ -369,7 +375,7 @@ def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
 
 
 def _missing(grant: Grant, right: Right, services: list[str]) -> str:
-    """Return what the client's entry lacks, as the line that the entry needs."""
+    """Describe the missing permission, with the config line that would grant it."""
     if right is Right.ADMIN:
         return f"needs admin = true {home_of(grant)}"
     if right is Right.BACKUP:
@@ -393,25 +399,26 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
 
 def _line(grant: Grant, right: Right, missing: list[str]) -> str:
     present = () if EVERY in missing else grant.services.get(right, ())
-    if grant.expires_s is not None:  # Its entry may hold for other accounts, too.
+    if grant.expires_s is not None:  # Other accounts may share its entry.
         whose = "for one of its groups" if grant.is_person else "of its own"
         return f"an entry {whose} with {right} = [{toml_texts(missing)}]"
     if len(present) > MAX_ADVISED:
         return f"also {toml_texts(missing)} in {right}"
-    # The advised line replaces the present one, so it repeats its patterns.
+    # The suggested line replaces the current line, so it repeats the current patterns.
     return f"{right} = [{toml_texts([*present, *missing])}]"
 
 
 def token_of(authorization: str) -> str:
-    """Return the token in a header: after Bearer, alone, or in the login of Basic.
+    """Return the token in an Authorization header, or "" if there is none.
 
-    Browsers can only send the latter, with the token as the password; ``curl --user
-    TOKEN:`` sends it as the user. Empty if there is no token.
+    The token may follow Bearer, stand alone, or be part of Basic credentials. Browsers
+    can only send Basic, with the token as the password. ``curl --user TOKEN:`` sends it
+    as the user name.
     """
     if authorization[:7] == "Bearer ":  # A shortcut for nearly all requests.
-        return authorization[7:].rstrip().strip(_AROUND)
+        return authorization[7:].rstrip().strip(_PADDING)
     scheme, _, value = authorization.strip().partition(" ")
-    value = value.strip(_AROUND)  # Scripts take over the quotes of an env file.
+    value = value.strip(_PADDING)  # Scripts often keep the quotes of an env file.
     match scheme.lower().rstrip(":"):
         case "bearer" | "token":
             return value

@@ -1,4 +1,4 @@
-"""What a token permits, for which services, and how often. Pure."""
+"""What a token permits, for which services, and how often. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,7 +8,8 @@ from registry.model import MARK
 from registry.support.names.prefix_patterns import matches, matches_tree
 from registry.support.names.remote_names import datacenter_of, is_remote, plain_name
 
-# In a token's entry: all services. In a request: something about all of them.
+# In a token's entry, this grants all services. A request that concerns all services
+# needs it.
 EVERY = "*"
 _ROUNDING_S = 1e-6
 
@@ -16,7 +17,7 @@ _ROUNDING_S = 1e-6
 class Right(StrEnum):
     """The permissions of a token's entry."""
 
-    # Register instances, renew, drain and end them.
+    # Register, renew, drain and deregister instances.
     REGISTER = "register"
     # Lists, picks, streams, histories.
     DISCOVER = "discover"
@@ -26,7 +27,7 @@ class Right(StrEnum):
     POLICY = "policy"
     # Hold locks. An election needs ``REGISTER`` instead.
     LOCK = "lock"
-    # Write the copies of another datacenter. It lists datacenters.
+    # Write the copies of another datacenter. Its patterns name datacenters.
     LINK = "link"
     # Read keys, and see all sessions.
     READ_KEYS = "read_keys"
@@ -38,18 +39,18 @@ class Right(StrEnum):
     ADMIN = "admin"
 
 
-# An entry grants these rights per service. The other rights are true or false.
+# An entry grants these permissions per service.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
-# These rights list names, or prefixes of names.
+# These permissions list names, or prefixes of names.
 PER_NAME = (*PER_SERVICE, Right.LOCK, Right.LINK)
-# These rights list keys, not services.
+# These permissions list keys, not services.
 PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
 
 
 def needed_for(right: Right, service: str) -> tuple[Right, str]:
-    """Return the right and the name that an entry must list for a service.
+    """Return the permission and the name that an entry must list for a service.
 
-    Only a link may write ``shop@west``. All other rights go by ``shop``.
+    Only a link may write ``shop@west``. All other permissions are checked for ``shop``.
     """
     if right not in PER_SERVICE or not is_remote(service):
         return right, service
@@ -68,7 +69,7 @@ class RateLimit:
     def __init__(self, per_second: float) -> None:
         self.per_second = per_second
         self._each_s = 1 / per_second
-        # How early a request may come.
+        # The burst tolerance: how far ahead of schedule a request may arrive.
         self._early_s = max(0.0, 1 - self._each_s)
         self._due_s = 0.0
 
@@ -94,23 +95,24 @@ class Grant:
     name: str
     services: Mapping[Right, tuple[str, ...]]
     is_admin: bool = False
-    # None: no limit.
+    # None means that there is no limit.
     rate_limit: RateLimit | None = None
-    # When its signed token expires, in seconds since the epoch; None: it has none.
+    # When the signed token expires, in seconds since the epoch. None for other tokens.
     expires_s: float | None = None
-    # It has ``BACKUP`` only because it may discover all services, while no entry has
-    # ``backup``. Its snapshots hold no keys.
+    # True if the client has ``BACKUP`` only because it may discover all services and no
+    # entry sets ``backup``. Its snapshots contain no keys.
     backs_up_by_discover: bool = False
-    # The entries that give it, and whether one of them is in the cluster.
+    # The entries that this grant was built from, and whether the cluster stores any of
+    # them.
     entry_ids: tuple[str, ...] = ()
     is_of_cluster: bool = False
-    # The uid of the pod that its signed token names; empty: none.
+    # The uid of the pod that the signed token is bound to, if any.
     pod: str = ""
     # True if its token comes from an issuer at which people log in.
     is_person: bool = False
 
     def patterns(self, right: Right) -> tuple[str, ...]:
-        """Return the services, locks or keys for which it has a right."""
+        """Return the services, locks or keys for which it has a permission."""
         return (EVERY,) if self.is_admin else self.services.get(right, ())
 
     def allows(self, right: Right, service: str) -> bool:
@@ -126,11 +128,11 @@ class Grant:
 
 
 def home_of(grant: Grant | None) -> str:
-    """Say where a client's rights are set, for the end of a refusal."""
+    """Say where a client's permissions are configured, for an error message."""
     if grant is not None and grant.is_of_cluster:
         return "in the cluster's tokens (see `registry token change`)"
     return "in the tokens file"
 
 
-# The grant of a client that passes an optional rule without its right.
+# The grant of a client that lacks the permission of an optional rule.
 STRANGER = Grant("", {})

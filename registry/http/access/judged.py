@@ -1,7 +1,8 @@
-"""Keeps a request from outliving its token, or the rights that it began with.
+"""Keeps a request from outliving its token, or the permissions that it began with.
 
-The guard judges a read again before it answers, and ``Watchers`` wakes the clients
-whose rights have changed. Any other handler calls ``judge_again`` after a wait.
+The guard authorizes a read again before it responds, and ``Watchers`` wakes the clients
+whose permissions have changed. Any other handler must call ``judge_again`` after a
+wait.
 """
 
 from collections.abc import Callable
@@ -16,17 +17,17 @@ from registry.http.request import Request
 
 
 class Judged(msgspec.Struct):
-    """How a request was permitted."""
+    """The result of authorizing a request, and the means to repeat the check."""
 
     grant: Grant | None
     gate: Gate
-    # The gate's tokens that gave the grant.
+    # The value of ``Gate.tokens`` when the grant was given.
     tokens: Tokens | None
-    # Returns the present grant, or raises the refusal.
+    # Authorizes the request again: returns the current grant, or raises the refusal.
     again: Callable[[Request], Grant | None]
     # The service of the registration whose id is in the path.
     service: str = ""
-    # Its full id; the path may have a short one.
+    # That registration's full id; the path may have a short id.
     service_id: str = ""
 
 
@@ -34,9 +35,10 @@ JUDGED = web.RequestKey("judged", Judged)
 
 
 def judge_again(request: Request, *, may_have_expired: bool = False) -> bool:
-    """Return True if the client has other rights now, which ``permit`` then uses.
+    """Authorize a request again. Return True if its permissions have changed.
 
-    Raises the guard's refusal. It costs next to nothing while no token changes.
+    ``permit`` then uses the new permissions. Raises the guard's refusal. This costs
+    next to nothing while no token changes.
     """
     if (judged := request.get(JUDGED)) is None:
         return False

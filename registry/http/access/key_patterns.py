@@ -1,7 +1,7 @@
-"""What ``read_keys`` and ``write_keys`` of the tokens file may hold. Pure.
+"""Validates the patterns in a token's ``read_keys`` and ``write_keys``. No I/O.
 
-A pattern is a key, or the beginning of keys with a star. Keys may contain any
-character, also commas and quotes, so no text is ever split into several patterns.
+A pattern is a key, or a key prefix followed by a star. Keys may contain any character,
+also commas and quotes, so no text is ever split into several patterns.
 """
 
 import re
@@ -22,7 +22,7 @@ _SHOWN_CHARS = 100
 def mistakes(
     right: Right, patterns: Sequence[str], *, has_placeholders: bool
 ) -> Iterator[str]:
-    """Yield what is wrong with the patterns of one right."""
+    """Yield what is wrong with the patterns of one permission."""
     for pattern in patterns:
         if rule := _broken_rule(pattern, has_placeholders=has_placeholders):
             yield f"has {right} = {pattern[:_SHOWN_CHARS]!r}: {rule}"

@@ -1,7 +1,7 @@
-"""Writes into the log when each token was last used, to the hour.
+"""Records in the Raft log when each token was last used, to the hour.
 
-The first use after an hour's silence is written at once. The time of a busy token is
-renewed somewhat early, so that it can wait for others and share their log entry.
+The first use after an hour without any is written at once. A busy token's timestamp is
+renewed somewhat early, so that the write can be delayed and batched with other tokens.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from registry.state.catalog.tokens.expiry import HOUR_MS
 from registry.state.catalog.tokens.store import USES_PER_TOKEN
 
 EACH_S = 2.0
-# Uses within this time share a command, which has the time of the last one.
+# Uses within this time share one command, which carries the time of the latest use.
 BATCH_MS = 300_000
 RENEW_MS = HOUR_MS - 2 * BATCH_MS
 MAX_BATCH = 1_000
@@ -27,7 +27,7 @@ STOP_WITHIN_S = 1.0
 
 
 class UseReporter:
-    """Empties ``Gate.used``, and keeps each use until the log has it."""
+    """Drains ``Gate.used``, and keeps each use until it is in the Raft log."""
 
     def __init__(
         self, context: ReplicaContext, gate: Gate, consensus: Consensus
@@ -47,7 +47,7 @@ class UseReporter:
             await self.report()
 
     async def stop(self) -> None:
-        """Write all that is left, unless that would hold up the replica's stop."""
+        """Write the pending uses, unless that would delay the replica's shutdown."""
         self._write_at_s = 0.0
         with suppress(TimeoutError):
             await asyncio.wait_for(self.report(), STOP_WITHIN_S)
@@ -74,7 +74,7 @@ class UseReporter:
                 self._write_at_s = context.clock.now_s() + BATCH_MS / 1000
 
     def _take(self, entry_id: str, now_ms: int) -> None:
-        # The age is negative if a clock that was ahead has written the time.
+        # The age is negative if the stored time came from a clock that was ahead.
         age_ms = now_ms - self._context.catalog.tokens.used_ms.get(entry_id, 0)
         self._pending.pop(entry_id, None)
         if abs(age_ms) >= RENEW_MS and len(self._pending) < MAX_PENDING:

@@ -29,9 +29,9 @@ ALGORITHMS = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", "EdDSA")
 MIN_RSA_BITS = 2048
 # The issuer's clock may be ahead by this much. The expiry has no such allowance.
 CLOCK_SKEW_S = 60
-# So many tokens are remembered, and so many accounts. The oldest go first.
+# The most tokens that are cached, and the most accounts. The oldest are evicted first.
 MAX_REMEMBERED = 30_000
-# A verified token takes about so much memory.
+# The approximate memory of one cached token.
 LOGIN_BYTES = 1_000
 MAX_UNKNOWN_IDS = 100
 _SHOWN_CHARS = 200
@@ -47,12 +47,12 @@ class Key(NamedTuple):
 
     jwk: jwt.PyJWK
     algorithms: tuple[str, ...]
-    # Equal for the same key from two fetches.
+    # The key's JSON, for recognizing the same key in a later fetch.
     text: bytes
 
 
 def usable_keys(listed: Iterable[dict[str, Any]]) -> list[Key]:
-    """Return the public keys for signatures among those of a JWK set."""
+    """Return the public signing keys in a JWK set that are safe to use."""
     keys = []
     for fields in listed:
         with suppress(jwt.PyJWTError, ValueError, TypeError, KeyError, RuntimeError):
@@ -72,14 +72,15 @@ def usable_keys(listed: Iterable[dict[str, Any]]) -> list[Key]:
 
 @dataclass(slots=True)
 class KeySet:
-    """What a replica knows of the keys of one source."""
+    """The cached signing keys of one source."""
 
-    # The claim `iss` of its tokens; empty until the keys are there.
+    # The `iss` claim of the source's tokens. Empty until the keys are fetched.
     url: str = ""
     keys: list[Key] = field(default_factory=list)
     # Unknown key ids that tokens have named since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # The key ids that the last fetch looked for. If still unknown, they are wrong.
+    # The key ids that the last fetch looked for. If one is still unknown, it is
+    # invalid.
     looked_for: set[str] = field(default_factory=set)
 
 
@@ -110,24 +111,27 @@ class _Claims(msgspec.Struct):
 
 
 class _Login(msgspec.Struct):
-    """What is remembered of one token."""
+    """The cached result of parsing and verifying one token."""
 
     header: _Header
     claims: _Claims
     pod: str = ""
-    # The audiences and keys with which PyJWT has accepted it.
+    # The (audience, key) pairs with which PyJWT has verified the token.
     proofs: tuple[tuple[str, bytes], ...] = ()
-    # Valid while `generation` is that of `Logins`.
+    # The cached grant. It is valid while `generation` equals `Logins._generation`.
     grant: Grant | None = None
     generation: int = 0
 
 
 class Logins:
-    """Whoever changes ``key_sets`` must pass new ``Tokens`` from then on."""
+    """Verifies signed tokens, and caches their grants.
+
+    After changing ``key_sets``, pass a new ``Tokens`` object to invalidate the grants.
+    """
 
     def __init__(self) -> None:
         self.key_sets: defaultdict[KeySource, KeySet] = defaultdict(KeySet)
-        # By the name of an issuer: the source that last had keys for it.
+        # By issuer name, the source that last supplied keys.
         self.last_sources: dict[str, KeySource] = {}
         # Set when a key id is added to a `KeySet.wanted`.
         self.wants_keys = asyncio.Event()
@@ -142,11 +146,11 @@ class Logins:
         )
 
     def source_in_force(self, issuer: Issuer) -> KeySource:
-        """Return the source whose keys hold for an issuer.
+        """Return the source whose keys are currently valid for an issuer.
 
-        That is its former source until the present one has given keys, so a typing
-        error in an address locks no client out. With another name or another `iss` it
-        is another issuer, which inherits nothing.
+        That is the former source until the configured source has supplied keys, so a
+        typo in an address locks no client out. An issuer with a different name or `iss`
+        counts as a new issuer, and inherits nothing.
         """
         former = self.last_sources.get(issuer.name)
         if former is None or self.key_sets[issuer.source].keys:
@@ -155,7 +159,7 @@ class Logins:
         return former if is_same_issuer else issuer.source
 
     def keys_of(self, issuer: Issuer) -> KeySet:
-        """Return the keys that hold for an issuer."""
+        """Return the keys that are currently valid for an issuer."""
         return self.key_sets[self.source_in_force(issuer)]
 
     def admit(self, token: str, digest: bytes, tokens: Tokens, now_s: float) -> Grant:
@@ -190,7 +194,7 @@ class Logins:
             return True
         try:
             login = _parse(token)
-            if now_s < login.claims.exp:  # So ``admit`` has tried to verify it.
+            if now_s < login.claims.exp:  # ``admit`` already failed to verify it.
                 return False
             self._accepting(token, login, tokens)
         except UnknownToken, KeysMissing:
@@ -199,7 +203,7 @@ class Logins:
         return True
 
     def former(self, token: str, tokens: Tokens, now_s: float) -> FormerToken | None:
-        """Say how a genuine token has ended; None if no entry is known to match it."""
+        """Say why a genuine token is no longer valid; None if no entry matched it."""
         if (login := self._logins.get(digest_of(token))) is None:
             return None
         has_expired = now_s >= login.claims.exp
@@ -209,13 +213,13 @@ class Logins:
         names, account = self.claimed(token, tokens.issuers)
         if has_expired and tokens.grants_of_account(names, account):
             issuers = [issuer for issuer in tokens.issuers if issuer.name in names]
-            with suppress(UnknownToken):  # Without a name, it was never admitted.
+            with suppress(UnknownToken):  # A nameless token was never admitted.
                 name = _client_name(issuers, account, _claims_in(token))
                 return FormerToken(name, "expired")
         return None
 
     def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
-        """True if a token, unverified, names an account with a right for something."""
+        """True if the account that a token claims (unverified) has this permission."""
         grants = tokens.grants_of_account(*self.claimed(token, tokens.issuers))
         return any(grant.patterns(right) for grant in grants)
 
@@ -224,31 +228,32 @@ class Logins:
     ) -> tuple[list[str], Account]:
         """Return the issuers and the account that a token names, unverified.
 
-        If it names no known issuer, all count: the tokens file may have a wrong url.
+        If it names no known issuer, all issuers are returned, because the tokens file
+        may have a wrong url.
         """
         claims = _claims_in(token)
         if not isinstance(subject := claims.get("sub"), str):
             return [], Account.of("")
-        named = [one for one in issuers if self._may_be(one, claims.get("iss"))]
+        named = [one for one in issuers if self._may_be_issuer(one, claims.get("iss"))]
         groups = people.groups_in(claims, named or issuers)
         account = Account.of(subject)._replace(groups=groups)
         return [issuer.name for issuer in named or issuers], account
 
-    def _may_be(self, issuer: Issuer, url: object) -> bool:
-        """True if an issuer has this claim `iss`, or has not told its own yet."""
+    def _may_be_issuer(self, issuer: Issuer, url: object) -> bool:
+        """True if ``url`` is the issuer's `iss`, or its `iss` is not known yet."""
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
         """Return the issuers that accept a token, at least one.
 
-        Most clusters have the same `iss`, so only the key tells them apart.
+        Most Kubernetes clusters have the same `iss`, so only the key tells them apart.
         """
         url, key_id = login.claims.iss, login.header.kid
         accepting: list[Issuer] = []
         lacking: list[Issuer] = []
         refusal = ""
         for issuer in tokens.issuers:
-            if not self._may_be(issuer, url):
+            if not self._may_be_issuer(issuer, url):
                 continue
             known = self.keys_of(issuer)
             keys = [key for key in known.keys if key_id in ("", key.jwk.key_id)]
@@ -291,8 +296,9 @@ class Logins:
         self, token: str, issuers: list[Issuer], subject: str, tokens: Tokens
     ) -> Grant:
         account, first = Account.of(subject), issuers[0]
-        # A `_Login` with all groups would be too large, so they are read again. Pods
-        # have none, and thousands of pods come here after each change of the tokens.
+        # Caching all groups would make a `_Login` too large, so the claims are parsed
+        # again. Skip that for pods: they have no groups, and thousands of them reach
+        # this code after each change of the tokens.
         is_pod = account.namespace and not first.naming_claim
         claims = {} if is_pod else _claims_in(token)
         account = account._replace(groups=people.groups_in(claims, issuers))
@@ -317,7 +323,10 @@ class Logins:
 
 
 def _client_name(issuers: list[Issuer], account: Account, claims: people.Claims) -> str:
-    """The issuer's name comes first, so a person cannot choose that of a program."""
+    """Return the client's name for the log.
+
+    The issuer's name comes first, so that a person cannot pose as a program.
+    """
     first = issuers[0]
     if first.naming_claim:
         # With a colon, `a:b@c` would look like a password, and logs would hide it.
@@ -335,7 +344,7 @@ def _claims_in(token: str) -> people.Claims:
 
 
 def _parse(token: str) -> _Login:
-    """Return what a token says of itself, unverified. Raises UnknownToken."""
+    """Parse a token's header and claims without verifying. Raises UnknownToken."""
     try:
         parts = jwt.decode_complete(token, options={"verify_signature": False})
         header = msgspec.convert(parts["header"], _Header)
@@ -375,7 +384,7 @@ def _verify(token: str, login: _Login, issuer: Issuer, key: Key) -> str:
             algorithms=key.algorithms,
             audience=audience,
             leeway=CLOCK_SKEW_S,
-            # ``Logins.admit`` judges the expiry, at each request.
+            # ``Logins.admit`` checks the expiry on each request.
             options={"require": ["exp"], "verify_exp": False},
         )
     except jwt.InvalidAudienceError, jwt.MissingRequiredClaimError:

@@ -1,19 +1,19 @@
-"""Decides which web pages may write or read secrets: the registry's own.
+"""CSRF protection: only the registry's own web page may write or read secrets.
 
-A browser sends requests for any page, from where its user is and with what it knows,
-such as a client certificate. It also says where the page comes from, which no page can
-change:
+A browser sends requests on behalf of any page, from inside the user's network and with
+the user's credentials, such as a client certificate. It also adds headers that identify
+the page, and that no page can change:
 
 - ``Origin``, with each write: the scheme, host and port of the page, or ``null``.
-- ``Sec-Fetch-Site``, only by https and to its own machine: how the page's origin and
-  ours are related. After redirects it tells the least related one.
+- ``Sec-Fetch-Site``, only over https or to localhost: how the page's origin and ours
+  are related. After redirects, it has the most distant relation.
 
 A site can make its own name point to a replica (DNS rebinding). Its page then has the
-right origin, but no token. Without tokens, a page therefore needs a name that no site
-can have.
+right origin, but no token. So without tokens, a page must use a host name that no other
+site can have.
 
-Such a page can also read, and by http its reads have neither header. So reads of
-secrets count as a page's if any browser sends them.
+Such a page can also read, and over plain http its reads have neither header. So any
+read of secrets by a browser is treated as sent by a page.
 """
 
 import re
@@ -26,15 +26,16 @@ from aiohttp import web
 from registry.support.names.addresses import canonical_host, is_loopback
 from registry.support.wording.visible import visible
 
-if TYPE_CHECKING:  # It would load the catalog into the proxy.
+if TYPE_CHECKING:  # A real import would load the catalog into the proxy.
     from registry.http.request import Request
 
 READS = frozenset(("GET", "HEAD"))
-# No page sent the request: the user did, for example in the address bar.
+# The values of Sec-Fetch-Site. "none" means that the user sent the request, not a page,
+# for example from the address bar.
 _NO_PAGE = "none"
 _OWN = "same-origin"
 _LOCALHOST = re.compile(r"(.+\.)?localhost\.?")
-# As browsers write it: a name in ASCII, and an IPv6 address in brackets.
+# A host and port as browsers write them: an ASCII name, or an IPv6 address in brackets.
 _AT = re.compile(r"([\w.~-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?", re.IGNORECASE | re.ASCII)
 _PORTS = {"http": 80, "https": 443}
 _MAX_SHOWN_CHARS = 200
@@ -42,7 +43,7 @@ _USUAL_PORT = 8100
 
 
 class _Address(NamedTuple):
-    """Where a page or the registry is."""
+    """The host and port of a page or of the registry."""
 
     host: str
     port: int | None
@@ -73,7 +74,8 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
     """Like ``is_by_browser``, but also True for a read of a headless Chromium.
 
     That browser sends no language, but a page can neither change its ``User-Agent`` nor
-    remove ``Accept-Encoding``. Other browsers' names are no sign: programs copy them.
+    remove ``Accept-Encoding``. Other browsers' user agents prove nothing, because
+    programs copy them.
     """
     return is_by_browser(headers) or (
         "HeadlessChrome/" in headers.get("user-agent", "")
@@ -83,7 +85,7 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
 
 
 def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
-    """Return why a browser's read may come from a foreign page; empty: it does not."""
+    """Return why a browser's read may come from a foreign page, or "" if it cannot."""
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
     here = _address(request.host)
@@ -97,7 +99,7 @@ def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
 
 
 def is_localhost(host: str) -> bool:
-    """True for the hosts that a browser takes for its own machine."""
+    """True for the hosts that a browser treats as its own machine."""
     return is_loopback(host) or _LOCALHOST.fullmatch(host) is not None
 
 
@@ -111,22 +113,22 @@ def is_ip(host: str) -> bool:
 
 
 def page_of(request: Request) -> str:
-    """Return the origin of the page that sends a write; empty: no page does."""
+    """Return the origin of the page that sent a write, or "" if no page sent it."""
     if not is_by_page(request):
         return ""
     return visible(request.headers.get("Origin", "unknown")[:_MAX_SHOWN_CHARS])
 
 
 def foreign(request: web.Request) -> str:
-    """Return why a write is not from our own page; empty: it is."""
+    """Return why a write is not from our own page, or "" if it is."""
     headers, page = request.headers, page_of(request)
     if any(site != _OWN for site in headers.getall("Sec-Fetch-Site", ())):
         return f"another web page sent this ({page}), and only the registry's own may"
     origins = headers.getall("Origin", ())
-    if not origins:  # The user's settings withhold it.
+    if not origins:  # Privacy settings can suppress the header.
         return ""
     scheme, _, at = origins[0].partition("://")
-    # A proxy may speak https for us, so a missing port is the one of the page's scheme.
+    # A proxy may terminate TLS for us, so the default port follows the page's scheme.
     usual = _PORTS.get(scheme)
     there, here = _address(at, usual), _address(request.host, usual)
     if there is None or usual is None or len(origins) > 1:
@@ -147,9 +149,7 @@ def foreign(request: web.Request) -> str:
 
 
 def unsafe_address(request: web.Request) -> str:
-    """Return why pages may not write without a token under the address that a request
-    was sent to; empty: they may.
-    """
+    """Return why a page may not write to this Host without a token, or "" if it may."""
     here = _address(request.host)
     if here is not None and is_localhost(here.host):
         return ""
@@ -163,7 +163,7 @@ def unsafe_address(request: web.Request) -> str:
 
 
 def _address(text: str, usual_port: int | None = None) -> _Address | None:
-    """Parse ``host`` or ``host:port``; None: it is something else."""
+    """Parse ``host`` or ``host:port``. Return None for anything else."""
     found = _AT.fullmatch(text)
     if found is None:
         return None

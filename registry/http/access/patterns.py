@@ -1,4 +1,4 @@
-"""Finds the patterns that match a text, without trying each one. Pure.
+"""Finds the patterns that match a text, without trying each one. No I/O.
 
 Only ``*`` is special: it stands for any characters. The pieces between the stars form a
 tree, in which patterns with the same beginning share a path:
@@ -6,8 +6,9 @@ tree, in which patterns with the same beginning share a path:
     repo:*/shop:*    "repo:" -> "/shop:" -> end ""
     repo:*:main      "repo:" -> end ":main"
 
-A search cuts candidates for the next piece out of the text, and looks them up. So its
-work depends on the text and on how many lengths the pieces have, not on their number.
+A search looks up substrings of the text as candidates for the next piece. So its cost
+depends on the text and on the number of distinct piece lengths, not on the number of
+patterns.
 """
 
 from collections.abc import Iterable, Iterator
@@ -16,11 +17,11 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class _Node:
-    """What may follow a star; at the root, what may stand before the first one."""
+    """The pieces that may follow a star. The root holds those before the first star."""
 
     # The next nodes, by the piece up to the next star.
     children: dict[str, _Node] = field(default_factory=dict)
-    # By the piece up to the end: the numbers of these patterns.
+    # The numbers of the patterns that end here, by their last piece.
     ends: dict[str, list[int]] = field(default_factory=dict)
     # The lengths of the keys of ``children`` and ``ends``.
     lengths: set[int] = field(default_factory=set)
@@ -45,7 +46,6 @@ class Patterns:
         self._root = _Node()
 
     def add(self, pattern: str, number: int) -> None:
-        """Add a pattern."""
         *pieces, last = pattern.split("*")
         node = self._root
         for piece in pieces:

@@ -1,4 +1,4 @@
-"""Reads a person's name and groups from the claims of a token. Pure."""
+"""Reads a person's name and groups from the claims of a token. No I/O."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -45,7 +45,8 @@ def name_in(claims: Claims, issuer: Issuer) -> str:
             " verify it there, or change name_claim"
         )
     name = visible(name)
-    # The audit would hide a name that looks like a secret, such as `urn:ann@example`.
+    # The audit log would redact a name that looks like a secret, such as
+    # `urn:ann@example`.
     return name if redact(name) == name else quote(name, safe="")
 
 
@@ -69,6 +70,6 @@ def why_no_entry(claims: Claims, issuer: Issuer, listed_in: str) -> str:
 
 
 def _texts(claim: object) -> list[str]:
-    """Some issuers write a single value without a list."""
+    """Return a claim's strings. Some issuers write a single value without a list."""
     values = claim if isinstance(claim, list | dict) else [claim]
     return [value for value in values if value and isinstance(value, str)]

@@ -22,24 +22,25 @@ def every(_request: Request) -> Iterable[str]:
 class Rule:
     """What a path needs. Rules are compared by identity."""
 
-    # None: no token is needed.
+    # None means that no token is needed.
     right: Right | None = None
     services: Callable[[Request], Iterable[str]] = none
-    # The path has a registration's id, and the right is needed for that service.
+    # The path has a registration's id, and the permission is needed for that service.
     is_by_id: bool = False
     # Without tokens, the request is only permitted from the replica's own machine.
     is_local: bool = False
-    # Frequent requests: the audit log has only those that were refused.
+    # The request is frequent, so the audit log records it only if it is refused.
     is_routine: bool = False
-    # A client that has the right for nothing, or no valid token, is not refused. The
-    # handler finds the grant ``STRANGER``, and must show and change nothing.
+    # A client that lacks the permission entirely, or has no valid token, is not
+    # refused. The handler gets the grant ``STRANGER``, and must show and change
+    # nothing.
     is_optional: bool = False
-    # Its answers hold secrets, so a foreign web page may not even read.
+    # The responses contain secrets, so a foreign web page may not even read them.
     is_secret: bool = False
 
     @property
     def kind(self) -> AuditKind:
-        """What the audit calls a change on this path."""
+        """The kind under which the audit log records a change on this path."""
         if not self.is_local:
             return "write"
         return "admin" if self.right is Right.ADMIN else "operation"

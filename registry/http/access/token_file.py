@@ -78,12 +78,14 @@ MAX_FILES = 100
 # An error shows at most this many mistakes of a file.
 MAX_SHOWN = 20
 TOKEN_BYTES = 32
-# Finds a digest also in the output of sha256sum, openssl and docker.
+# Finds a digest even inside the pasted output of sha256sum, openssl or docker.
 _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNORECASE)
 # The start of each table, with its kind.
-_EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE)
+_TABLE_START = re.compile(
+    r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE
+)
 _ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*(token|issuer)[ \t]*\]", re.MULTILINE)
-_BETWEEN = re.compile(r"[,\s]+")
+_SEPARATORS = re.compile(r"[,\s]+")
 _FIELD = re.compile(r"`\$\.(\w+)")
 _EXAMPLES = {
     "admin": "true",
@@ -104,7 +106,7 @@ _EXAMPLES = {
 }
 
 
-# Takes the names of the issuers that accept the account.
+# Returns an account's grants, given the names of the issuers that accept it.
 GrantsOfAccount = Callable[[Iterable[str], Account], list[Grant]]
 _FIELDS = {
     TokenEntry: Names(TokenEntry.__struct_fields__),
@@ -114,10 +116,10 @@ _FIELDS = {
 
 @dataclass(frozen=True, slots=True)
 class Tokens:
-    """All clients that may do something."""
+    """The parsed tokens file: all known clients and their grants."""
 
     # By the SHA-256 of their tokens. A client cannot choose the digest, so the duration
-    # of a look-up reveals nothing about valid tokens.
+    # of a lookup reveals nothing about valid tokens.
     by_digest: Mapping[bytes, Grant]
     # By a DNS name or URI in their certificates.
     by_certificate: Mapping[str, Grant]
@@ -125,15 +127,16 @@ class Tokens:
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
     grants_of_account: GrantsOfAccount
-    # Only those that an entry needs, and those at which people log in.
+    # The issuers in use: those that an entry names, and those at which people log in.
     issuers: tuple[Issuer, ...]
-    # Equal for files that differ only in form. No client may see it.
+    # A hash that is equal for files that differ only in formatting. Never show it to a
+    # client.
     digest: str
     # The entries in force, and all issuers that an entry may name.
     entries: tuple[TokenEntry, ...]
     declared: tuple[Issuer, ...]
     has_admin_entry: bool
-    # For refusals: where an administrator finds the certificates and accounts.
+    # For error messages: where an administrator finds the certificates and accounts.
     listed_in: str = "the tokens file"
 
     @property
@@ -151,7 +154,7 @@ class Tokens:
         return [*self.by_digest.values(), *self.by_certificate.values(), *of_accounts]
 
     def of_certificate(self, names: Iterable[str]) -> Grant | None:
-        """Return what the first known name permits; None: none is known."""
+        """Return the grant of the first known name, or None if none is known."""
         found = (self.by_certificate.get(certificate_name(name)) for name in names)
         return next((grant for grant in found if grant is not None), None)
 
@@ -179,10 +182,12 @@ class _Document:
                 self.mistakes.append((kind, number, str(error)))
 
     def shown(self, kind: str, number: int, mistake: str) -> str:
-        """Put the line, number and name of its table before a mistake."""
+        """Prefix a mistake with the line, number and name of its table."""
         text, listed, line = self._text, self.tables[kind], ""
-        starts = [found.start() for found in _EACH.finditer(text) if found[1] == kind]
-        if len(starts) == len(listed):  # Else they are written in another way.
+        starts = [
+            found.start() for found in _TABLE_START.finditer(text) if found[1] == kind
+        ]
+        if len(starts) == len(listed):  # Inline tables have no line of their own.
             line = f"line {text.count(chr(10), 0, starts[number - 1]) + 1}: "
         unnamed = KUBERNETES if kind == "issuer" else ""
         name = str(listed[number - 1].get("name", unnamed))[:100]
@@ -233,7 +238,7 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
     by_certificate: dict[str, TokenEntry] = {}
     for entry in (entry for entry in entries if entry.certificate):
         name = certificate_name(entry.certificate)
-        # Version 0.1.0 took several spellings of a name, and the usual spelling won.
+        # Version 0.1.0 accepted several spellings of a name, and the canonical one won.
         if name == entry.certificate or name not in by_certificate:
             by_certificate[name] = normalized(entry)
     others = [normalized(entry) for entry in entries if not entry.certificate]
@@ -325,7 +330,7 @@ def _tables(text: str) -> dict[str, list[dict[str, object]]]:
 def convert[Table: (TokenEntry, Issuer)](
     written: Mapping[str, object], struct: type[Table]
 ) -> Table:
-    """Return the table that was meant. Raises ValueError."""
+    """Convert a table, and tolerate common misspellings. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():
         meant = _FIELDS[struct].meant(name)
@@ -337,11 +342,16 @@ def convert[Table: (TokenEntry, Issuer)](
             raise ValueError(f"has {meant} twice")
         if meant in ("subject", "group") and isinstance(value, str):
             value = [value]
-        # A comma or a space may be part of a key, so such a text needs its brackets.
-        if meant in PER_KEY and isinstance(value, str) and not _BETWEEN.search(value):
+        # A key may contain a comma or a space, so such a value must be written as a
+        # list.
+        if (
+            meant in PER_KEY
+            and isinstance(value, str)
+            and not _SEPARATORS.search(value)
+        ):
             value = [value]
         if meant in (*PER_NAME, "service_account", "scopes") and isinstance(value, str):
-            value = [part for part in _BETWEEN.split(value) if part]
+            value = [part for part in _SEPARATORS.split(value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
             value = digests[0].lower() if len(digests) == 1 else value
@@ -350,7 +360,7 @@ def convert[Table: (TokenEntry, Issuer)](
     if is_token and "name" not in fields:
         raise ValueError("needs a name, for the log")
     try:
-        # Not strict: "true" and "100" in quotes are clear, too.
+        # Not strict, so that "true" and "100" in quotes are accepted.
         return msgspec.convert(fields, struct, strict=False)
     except msgspec.ValidationError as error:
         found = _FIELD.search(str(error))
@@ -391,7 +401,7 @@ def without(text: str, name: str, *, keeps_last: bool = False) -> str:
 
     Raises ValueError if there is no such entry.
     """
-    parts = _EACH.split(text)[::2]  # The kinds stand between them.
+    parts = _TABLE_START.split(text)[::2]  # Skip the captured table kinds.
     places = [place for place, part in enumerate(parts) if name in names_in(part)]
     if not places:
         raise ValueError(f"there is no token with the name {name!r}")
@@ -417,7 +427,7 @@ def mint(*, for_keys: bool = False, for_cluster: bool = False) -> tuple[str, str
 
 
 def digest_of(token: str) -> bytes:
-    """Return what ``Tokens.by_digest`` knows a token by."""
+    """Return a token's SHA-256, which is its key in ``Tokens.by_digest``."""
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
 
 
@@ -436,7 +446,7 @@ def read_tokens(path: Path) -> Tokens:
 
 
 def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
-    """Return the text of each file, too. Raises ValueError like ``read_tokens``."""
+    """Like ``read_tokens``, but also return the text of each file."""
     texts: dict[Path, str] = {}
     documents, left_bytes, file = [], MAX_FILE_BYTES, path
     try:
@@ -463,7 +473,8 @@ def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
 
 
 def _text(content: bytes, prefix: str) -> str:
-    if not content.strip():  # A full disk leaves such a file: keep the tokens.
+    # A full disk can leave an empty file, so keep the former tokens.
+    if not content.strip():
         purpose = "if it has no entries" if prefix else "to refuse every request"
         raise ValueError(f"{prefix}is empty; {purpose}, write a comment into it")
     try:

@@ -1,4 +1,4 @@
-"""Sums up the cluster's tokens for the doctor and the metrics.
+"""Summarizes the cluster's tokens for `registry doctor` and the metrics.
 
 A pass over all tokens is too slow for a scrape, so it runs in the background.
 """
@@ -20,7 +20,7 @@ MAX_NAMED = 10
 
 
 class TokenMeter(Listener):
-    """Knows which tokens in use expire soon."""
+    """Tracks which of the tokens in use expire soon."""
 
     def __init__(self, context: ReplicaContext, gate: Gate) -> None:
         self._context = context

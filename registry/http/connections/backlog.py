@@ -1,8 +1,8 @@
 """The kernel's queue of connections that the replica has not accepted yet.
 
-It serves the oldest first. If it is long, each accepted connection belongs to a client
-that has given up. So an overloaded replica shortens it to what it accepts in half a
-second. The kernel then ignores the excess at no cost to us, and those clients retry.
+The queue is FIFO. If it is long, each accepted connection belongs to a client that has
+already given up. So an overloaded replica shortens the queue to what it accepts in half
+a second. The kernel then ignores the excess at no cost to us, and those clients retry.
 """
 
 import socket
@@ -31,7 +31,7 @@ class Backlog:
         overload.queues.append(self._look)
 
     def _look(self) -> float:
-        """Return how long the oldest connection has waited, by an estimate."""
+        """Adjust the queue's length, and estimate the wait of its oldest connection."""
         now_s = self._now_s()
         if now_s - self._since_s >= MEASURED_S:
             self._per_s = self.accepted / (now_s - self._since_s)

@@ -2,7 +2,7 @@
 
 Bytes that are no valid HTTP are answered with a problem document, too.
 
-When the replica stops, or a connection is old, its next answer says ``Connection:
+When the replica stops, or a connection is old, its next response says ``Connection:
 close``. So the client sends nothing more on it, and no request is lost.
 """
 
@@ -30,25 +30,26 @@ from registry.support.private_apis.request_handler import RequestHandler
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
-# The request line of a write whose option only explains, as with a stack trace.
+# A write's request line may be this long if the excess is an explanation in the query,
+# such as a stack trace.
 MAX_EXPLAINED_LINE_BYTES = 256 * 1024
 _EXPLANATION = re.compile(r"[?&](?:crashed|note|reason)=[^&]*")
 MAX_HEADERS = 64
-# aiohttp stops reading a body when twice as much waits for its handler.
+# aiohttp pauses reading when twice this much of a body is buffered for the handler.
 READ_BUFFER_BYTES = 16 * 1024
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
-# A close and a half-close look the same. A client that ends its input after it has
-# waited so long for a leader has given up; a script does so at once.
+# A close and a half-close look the same. If a client ends its input after waiting this
+# long for a leader, it has given up. A script that half-closes does so at once.
 GIVES_UP_AFTER_S = 1.0
 # After the end of the input we poll whether all requests are answered, because aiohttp
-# does not tell. These are the first and the longest pause.
-FIRST_LOOK_S, LOOK_EVERY_S = 0.001, 0.1
+# has no callback for that. These are the first and the longest polling interval.
+FIRST_POLL_S, LOOK_EVERY_S = 0.001, 0.1
 
 
 def judge_long_line(request: web.Request) -> None:
-    """Raise HeadTooLarge unless only an explanation makes a target too long."""
+    """Raise HeadTooLarge, unless a write's target is long only for an explanation."""
     path, mark, query = request.raw_path.partition("?")
     rest = path + _EXPLANATION.sub("", mark + query)
     if request.method in READS or len(rest) > MAX_LINE_BYTES:
@@ -79,13 +80,13 @@ class ConnectionSettings:
 
 
 class ConnectionListener(Protocol):
-    """Hears of changes of a connection during one request."""
+    """Receives a connection's events during one request."""
 
     def resumed(self) -> None:
-        """More can be sent again."""
+        """Called when the write buffer has room again."""
 
     def lost(self) -> None:
-        """The connection has ended."""
+        """Called when the connection has ended."""
 
 
 class CancelWhenLost:
@@ -98,7 +99,7 @@ class CancelWhenLost:
         self._waiter = waiter
 
     def resumed(self) -> None:
-        """Nothing is sent yet."""
+        """Do nothing: no response is being sent yet."""
 
     def lost(self) -> None:
         """Cancel the future."""
@@ -106,7 +107,7 @@ class CancelWhenLost:
 
 
 class NoAccessLog(AbstractAccessLogger):
-    """Logs nothing: metrics count requests. aiohttp takes no None here."""
+    """Logs nothing, as metrics count the requests. aiohttp does not accept None."""
 
     @property
     def enabled(self) -> bool:
@@ -120,7 +121,7 @@ class NoAccessLog(AbstractAccessLogger):
 
 
 class ApiProtocol(RequestHandler):
-    """aiohttp's protocol, with an orderly end."""
+    """aiohttp's protocol, extended with a graceful close."""
 
     __slots__ = (
         "__weakref__",
@@ -145,7 +146,8 @@ class ApiProtocol(RequestHandler):
         super().__init__(
             settings.manager,
             loop=settings.loop,
-            # The listener passes it on. On macOS, setting it fails after a reset.
+            # Inherited from the listening socket. On macOS, setting it fails after a
+            # reset.
             tcp_keepalive=False,
             keepalive_timeout=settings.keep_alive_s,
             lingering_time=LINGER_S,
@@ -163,9 +165,10 @@ class ApiProtocol(RequestHandler):
         # Kept until the connection has ended: aiohttp drops its transport when it
         # begins to close.
         self._open_transport: asyncio.Transport | None = None
-        # Whether the next answer is the last one.
+        # Whether the next response is the last one.
         self._is_ending = False
-        # The listener of the present request, if that waits or has a long answer.
+        # The listener of the current request, if the request waits or has a long
+        # response.
         self.listener: ConnectionListener | None = None
         # Whether the present request is a stream or a blocking query.
         self._is_watching = False
@@ -192,13 +195,14 @@ class ApiProtocol(RequestHandler):
         super().connection_lost(exc)
         if self.listener is not None:
             self.listener.lost()
-        # The callbacks refer to this object, and a frozen cycle is never collected.
+        # Break the reference cycles through these callbacks: after `gc.freeze` they
+        # would never be collected.
         self.belong_to = lambda _: None
         on_closed, self._on_closed = self._on_closed, lambda: None
         on_closed()
 
     def resume_writing(self) -> None:
-        """Continue an answer that waited for the client to read."""
+        """Continue a response that waited for the client to read."""
         super().resume_writing()
         if self.listener is not None:
             self.listener.resumed()
@@ -207,20 +211,21 @@ class ApiProtocol(RequestHandler):
     def listened_by(
         self, listener: ConnectionListener, *, is_watching: bool = False
     ) -> Iterator[None]:
-        """Tell ``listener`` of changes until the block ends. It is for reads only.
+        """Send the connection's events to ``listener`` while a read is handled.
 
-        ``is_watching``: the end of the input ends the connection.
+        With ``is_watching``, the connection closes as soon as the client ends its
+        input.
         """
         self.listener, self._is_watching = listener, is_watching
         if self.transport is None or isinstance(self.transport, DiscardingTransport):
-            listener.lost()  # before we began
+            listener.lost()  # It was lost before the block began.
         try:
             yield
         finally:
             self.listener, self._is_watching = None, False
 
     def cut_off(self) -> None:
-        """End the connection and its request at once. Unsent answers are lost."""
+        """End the connection and its request at once. Unsent responses are lost."""
         if self.task is not None:
             self.task.cancel()
         if self._open_transport is not None:
@@ -228,7 +233,7 @@ class ApiProtocol(RequestHandler):
             self._open_transport.abort()
         self.force_close()
 
-    # -- what the fast path asks
+    # -- used by the fast path
 
     @property
     def is_idle(self) -> bool:
@@ -237,7 +242,10 @@ class ApiProtocol(RequestHandler):
         return self.is_waiting and not is_blocked
 
     def leave(self) -> float:
-        """End without closing the connection. Return the time of the last answer."""
+        """Detach from the connection, but keep it open.
+
+        Return the last response's time.
+        """
         self.transport = self._open_transport = None
         super().connection_lost(None)
         return self.answered_s
@@ -255,16 +263,16 @@ class ApiProtocol(RequestHandler):
     # -- the end of the input
 
     def end_input(self) -> None:
-        """Close the connection as soon as its requests are answered."""
+        """Handle the client's EOF: close once all requests are answered."""
         if self.has_input_ended:
             return
         self.has_input_ended = True
         if not self._settings.has_leader():
             self._left_without_leader_s = self._settings.now_s()
-        self._close_when_done(FIRST_LOOK_S)
+        self._close_when_done(FIRST_POLL_S)
 
     def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after it had waited for a leader from ``since_s``."""
+        """True if the client left after waiting for a leader since ``since_s``."""
         return self._left_without_leader_s - since_s > GIVES_UP_AFTER_S
 
     def _close_when_done(self, pause_s: float) -> None:
@@ -272,13 +280,13 @@ class ApiProtocol(RequestHandler):
             next_s = min(2 * pause_s, LOOK_EVERY_S)
             self.loop.call_later(pause_s, self._close_when_done, next_s)
             return
-        # After the last answer aiohttp no longer has the transport.
+        # After the last response aiohttp no longer has the transport.
         if self.transport is None and self._open_transport is not None:
             sockets.close(self._open_transport)
         self.force_close()
 
     def _has_work(self) -> bool:
-        """True while a request that can end without more input is not answered."""
+        """True while a request that needs no more input is still unanswered."""
         if self.transport is None or self.task is None or self._is_watching:
             return False
         if self.request is not None:
@@ -286,14 +294,14 @@ class ApiProtocol(RequestHandler):
         return not self.is_waiting
 
     def _is_answering(self) -> bool:
-        """True if only a read is left, or the client has stopped reading answers."""
+        """True if only a read is left, or the client has stopped reading responses."""
         is_read = self.request is not None and self.request.method in READS
         return self.writing_paused or (is_read and not self.has_queued)
 
-    # -- the last answer
+    # -- the last response
 
     def end_soon(self) -> None:
-        """Close the connection after the next answer, which announces that."""
+        """Close the connection after the next response, which says so in a header."""
         self._is_ending = True
 
     def finish_response(
@@ -302,7 +310,7 @@ class ApiProtocol(RequestHandler):
         resp: web.StreamResponse,
         start_time: float | None,
     ) -> Coroutine[Any, Any, tuple[web.StreamResponse, bool]]:
-        """Send an answer. aiohttp calls this for each one, refusals included."""
+        """Send a response. aiohttp calls this for each one, refusals included."""
         if self._is_ending:
             return self._finish_last(request, resp, start_time)
         return super().finish_response(request, resp, start_time)
@@ -317,7 +325,7 @@ class ApiProtocol(RequestHandler):
         if not resp.prepared and not self._has_more(has_whole_body=has_whole_body):
             resp.force_close()
             resp.headers.update(self._settings.last_headers())
-            if request.version < (1, 1):  # There aiohttp leaves it out.
+            if request.version < (1, 1):  # aiohttp omits the header for HTTP/1.0.
                 resp.headers["Connection"] = "close"
         finished = await super().finish_response(request, resp, start_time)
         # aiohttp reads the rest of a body by itself before it closes.
@@ -326,9 +334,9 @@ class ApiProtocol(RequestHandler):
         return finished
 
     def _has_more(self, *, has_whole_body: bool) -> bool:
-        """True if more requests have arrived. They are answered, too.
+        """True if more (pipelined) requests have arrived, which must be answered, too.
 
-        ``has_whole_body``: if not, unread bytes belong to the present request.
+        If ``has_whole_body`` is False, unread bytes belong to the current request.
         """
         if self.has_more_input:
             return True
@@ -338,7 +346,7 @@ class ApiProtocol(RequestHandler):
     def _hang_up(self) -> None:
         if (transport := self.transport) is not None:
             self.close()  # From now on, aiohttp ignores what it reads.
-            self.transport = None  # Else it would close the socket at once.
+            self.transport = None  # Or aiohttp would close the socket at once.
             sockets.hang_up(transport, self.loop)
 
     def handle_error(

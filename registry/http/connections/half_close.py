@@ -1,7 +1,8 @@
 """What a connection needs to finish its requests after the client has stopped sending.
 
 Scripts send a request and then close the connection, or only its sending half. The
-event loop's TLS knows no half-close, and aiohttp drops its requests with a connection.
+event loop's TLS does not support half-close, and aiohttp drops a connection's requests
+when the connection is lost.
 """
 
 import asyncio
@@ -12,9 +13,9 @@ from types import SimpleNamespace
 from typing import Any, cast
 from weakref import WeakMethod
 
-# What handlers ask a transport to learn which client they have.
+# The transport's extra info that handlers use to identify the client.
 _EXTRA_INFO = ("sockname", "ssl_object", "sslcontext")
-# No read returns more than one record of TLS.
+# The size of a TLS record. No read returns more than one record.
 _RECORD_BYTES = 16 * 1024
 
 
@@ -24,7 +25,7 @@ class DiscardingTransport(asyncio.Transport):
     def __init__(
         self, lost: asyncio.Transport, protocol: asyncio.Protocol, peername: object
     ) -> None:
-        """``peername`` is from the time before: a lost transport may not know it."""
+        """Pass a ``peername`` saved earlier: a lost transport may not know it."""
         known = {name: lost.get_extra_info(name) for name in _EXTRA_INFO}
         if (wire := lost.get_extra_info("socket")) is not None:
             # aiohttp sets options, which a closed socket refuses.
@@ -34,7 +35,7 @@ class DiscardingTransport(asyncio.Transport):
         self._protocol: asyncio.Protocol | None = protocol
 
     def write(self, data: Any) -> None:
-        """Discard an answer."""
+        """Discard a response."""
 
     def pause_reading(self) -> None:
         """Do nothing: no more bytes arrive."""
@@ -71,12 +72,13 @@ class HalfClosingTls(ssl.SSLObject):
 
     on_close_notify: Callable[[], None] | None = None
     _sslobj: Any
-    # The loop calls these for each request, and the originals only pass that on.
+    # The loop calls these for each request. Skip the base class's wrappers, which only
+    # delegate.
     write: Any = property(attrgetter("_sslobj.write"))
     pending: Any = property(attrgetter("_sslobj.pending"))
 
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
-        """Like the original, but the end of the input looks like a pause."""
+        """Like ``SSLObject.read``, but report the end of the input as "no data yet"."""
         # The loop asks for 256 KiB, which malloc would map and unmap for each request.
         data: bytes = (
             self._sslobj.read(_RECORD_BYTES if len > _RECORD_BYTES else len)
@@ -94,15 +96,16 @@ def allow_half_close(
 ) -> None:
     """Keep ``tls`` open after ``close_notify``, and call ``end_input`` instead.
 
-    That is a method of the connection. A strong reference would close a cycle, which
-    keeps the buffers of TLS until a full garbage collection, or for ever if frozen.
+    ``end_input`` is a method of the connection, and is held weakly. A strong reference
+    would form a cycle, which keeps the TLS buffers until a full garbage collection, or
+    for ever if frozen.
     """
     weak_end_input = WeakMethod(end_input)
 
     def on_close_notify() -> None:
-        # The end of TCP's input may follow, which would close the connection, too.
+        # A TCP FIN may follow, which would close the connection, too.
         tcp.pause_reading()
-        # The loop has not yet passed on what it has decrypted before.
+        # Defer the call: the loop has not yet delivered the data that it has decrypted.
         if (end := weak_end_input()) is not None:
             asyncio.get_running_loop().call_soon(end)
 

@@ -1,11 +1,13 @@
 """Decides whose TLS handshake begins next.
 
-A probe must not wait among a crowd, or the platform would take the replica out of
-service. Its request comes only after the handshake, so probers are recognized by their
-earlier probes, and have a queue of their own. Operators' commands use it, too.
+A health probe must not wait behind a flood of clients, or the platform would take the
+replica out of service. The request arrives only after the handshake, so probers are
+recognized by their earlier probes, and have a queue of their own. Operators' commands
+use that queue, too.
 
-Begun handshakes must finish before many more begin. If they do not, the clients are
-giving up or are starved themselves, and more handshakes would only waste more work.
+Running handshakes must finish before many more begin. If they do not finish, the
+clients are giving up or are short of CPU themselves, and more handshakes would only
+waste more work.
 """
 
 from collections.abc import Callable
@@ -20,20 +22,21 @@ from registry.support.outbound.client_tls import OPERATOR_ALPN
 RECORD_HEADER_BYTES = 5
 MAX_PROBERS = 256
 _OPERATOR = OPERATOR_ALPN.encode()
-# No handshake begins while so many of the last LONG_WAIT_S have not finished. Older
+# No handshake begins while this many from the last LONG_WAIT_S are unfinished. Older
 # ones do not count, so stalled clients can slow the queue down, but not stop it.
 MAX_UNFINISHED = 32
 
-# An address, and the header of its ClientHello. The length in that header tells a
-# proxy's own probes from the connections that it passes on.
+# A client's address, and the record header of its ClientHello. The length in that
+# header distinguishes a proxy's own probes from the connections that it forwards.
 Client = tuple[str, bytes]
 
 
 def is_probe(request: bytes) -> bool:
-    """True for a platform's probe.
+    """True for a platform's health probe.
 
-    Our library also asks, but thousands of its clients would displace the real probers.
-    Every release of it accepts only JSON.
+    Our client library requests the same paths, but its thousands of clients would
+    displace the real probers. It is recognized by its Accept header, which every
+    release sends.
     """
     is_library = b"\r\nAccept: application/json\r\n" in request
     return request.startswith((b"GET /health", b"GET /ready")) and not is_library
@@ -45,7 +48,7 @@ class HandshakeQueues:
     def __init__(
         self, within_s: float, clock: Clock, on_refused: Callable[[], None]
     ) -> None:
-        # In a crowd, the handshake of the oldest is mostly wasted.
+        # Under load, serve the newest first: the oldest client has usually given up.
         share = Share(1, 1, within_s, oldest_every=16)
         self.others = TurnQueue(share, clock, on_refused)
         self.urgent = TurnQueue(share, clock, on_refused)
@@ -78,7 +81,7 @@ class HandshakeQueues:
 
 
 class Handshake:
-    """Tells the queues what became of one connection."""
+    """Reports the progress of one connection to the queues."""
 
     __slots__ = ("_client", "_queues")
 

@@ -6,7 +6,8 @@ the replica that restarted last would get no clients back.
 Each second, a replica ends its oldest connections, and a busy leader or read replica
 ends younger ones, too. A connection ends after its next response, which says
 ``Connection: close``. So no request fails. Only a few connections end each second,
-because each costs a handshake: a crowd that came together does not come back together.
+because each costs a handshake: clients that connected at the same time do not reconnect
+at the same time.
 
 Envoy counts the end of an xDS stream as a failure, and people alert on that. So such a
 stream ends only if it was opened while its client could not choose among all members.
@@ -24,11 +25,12 @@ from registry.support.names.member_list import BUSY_HEADER
 from registry.telemetry.counters import Counters
 
 CHECK_EVERY_S = 1.0
-# Connections that are older than MAX_AGE_S end, but only this share of all connections
-# in one check. So most of a crowd has moved after ten minutes.
+# Connections that are older than MAX_AGE_S end, but at most AGED_SHARE of all
+# connections per check. So most clients that connected together have moved after ten
+# minutes.
 MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
-# A busy leader ends so many more in one check, if they are older than BUSY_AGE_S. These
-# bounds keep the cost low if the clients cannot go elsewhere.
+# A busy leader ends up to SHED_AT_ONCE more connections per check, if they are older
+# than BUSY_AGE_S. These bounds keep the cost low if the clients cannot go elsewhere.
 BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
 # A replica is busy while its event loop uses this share of a core, on a moving average.
 # The weight of the newest check is small, so that a start or a burst does not count.
@@ -41,7 +43,11 @@ Opened = dict[Callable[[], None], float]
 
 
 class Lifetimes:
-    """The owner of a connection adds it to a table here, and removes it at its end."""
+    """Ends old connections.
+
+    A connection's owner adds it to ``connections`` or ``xds_streams``, and removes it
+    when it closes.
+    """
 
     def __init__(
         self,
@@ -54,7 +60,8 @@ class Lifetimes:
         self._view, self._counters, self._overload = view, counters, overload
         self._now_s, self._cpu_s = now_s, cpu_s
         self.connections: Opened = {}
-        # These end only for their age, as a new stream gets all resources again.
+        # These are never ended for load, only for age, because a new stream must be
+        # sent all resources again.
         self.xds_streams: Opened = {}
         self._checked = now_s(), cpu_s()
         self._cores = 0.0

@@ -1,4 +1,4 @@
-"""All open connections of a replica's HTTP port: their number, and their end.
+"""Limits the number of connections to a replica's HTTP port, and closes them.
 
 A connection's user is known only after its first request, so the limit cannot refuse
 the heaviest user. Instead, a new connection replaces one of that user's connections.
@@ -22,29 +22,29 @@ from registry.limits.budgets.holdings import Holdings
 from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
 
-# A connection is checked this many times within the time for which it may be stuck.
+# How many times a connection is checked within the stuck timeout.
 CHECKS_PER_LIMIT = 3
 # Connections that are checked in one turn of the event loop: each takes a system call.
 CHECKED_AT_ONCE = 200
 # Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
-# Connections beyond the limit that get one answer each. Otherwise a probe would fail
-# while clients hold all connections, and its restart would send them to the next
-# replica.
+# How many connections beyond the limit are accepted for one response each. Otherwise a
+# probe would fail while clients hold all connections, and the resulting restart would
+# send those clients to the next replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
-# A user with so few connections never loses one to make room.
+# A user with at most this many connections never loses one to make room.
 FEW_CONNECTIONS = 8
-# So many connections are compared to find one that has long been idle.
+# The size of the sample from which the longest-idle connection is chosen.
 COMPARED = 32
-# Many connections serve one request. Only those that last this long get a timer, and
-# count for their user.
+# Many connections serve only one request. Only those that last this long get an idle
+# timer, and count towards their user's share.
 YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
-# How often to look whether clients still keep connections, when the replica stops.
+# During shutdown, how often to check whether clients still hold connections.
 LOOK_EVERY_S = 0.05
-# If a connection is opened during the stop, others may follow for so long: a proxy has
-# not noticed yet that this replica is unready.
+# If a connection is opened during shutdown, expect more for this long: a proxy has not
+# noticed yet that this replica is unready.
 MORE_FOLLOW_S = 0.5
 # How long a client may take to close a connection that we have closed.
 CLIENT_CLOSES_WITHIN_S = 1.0
@@ -57,36 +57,38 @@ class Closable(Protocol):
 
     # The client's address.
     remote: str
-    # None until a request shows it.
+    # None until a request identifies the user.
     user: str | None
 
     @property
     def idle_since_s(self) -> float:
-        """In the loop's time; infinite during a request."""
+        """When it became idle, on the loop's clock. Infinite during a request."""
 
     def cut_off(self) -> None:
-        """End it at once."""
+        """Abort the connection."""
 
 
 class Connection(asyncio.Protocol):
-    """An open connection, as far as its limits and its end are concerned."""
+    """The interface of an open connection that ``Connections`` needs."""
 
     transport: asyncio.Transport
-    # It takes no further request.
+    # True once the connection accepts no further request.
     is_stopped = False
     # The socket has gone, but requests that arrived are still carried out.
     is_lost = False
     remote = ""
-    # None until a request shows it. Meanwhile the connection counts for its address.
+    # None until a request identifies the user. Until then, the connection is counted
+    # under its address.
     user: str | None = None
-    # Where it is counted; None while it is young, and after its end.
+    # The table that counts this connection. None for the first YOUNG_S, and once
+    # closed.
     held: Holdings[Closable] | None = None
     # None without TLS.
     handshake: Handshake | None = None
     _unsent_bytes = _acked_bytes = _stuck_checks = 0
 
     def belong_to(self, user: str) -> None:
-        """Count for this user from now on."""
+        """Count this connection towards ``user`` from now on."""
         if user != self.user and self.held is not None:
             self.held.put(user, self)
         self.user = user
@@ -104,11 +106,11 @@ class Connection(asyncio.Protocol):
     @property
     @abstractmethod
     def is_answering(self) -> bool:
-        """True during a request that aiohttp does not know of."""
+        """True during a request that the fast path handles without aiohttp."""
 
     @abstractmethod
     def close_when_idle(self) -> None:
-        """From now on, close after too long a time without a whole request."""
+        """Start the idle timer: close if no complete request arrives for too long."""
 
     @abstractmethod
     def end_input(self) -> None:
@@ -116,7 +118,7 @@ class Connection(asyncio.Protocol):
 
     @abstractmethod
     def end_soon(self) -> None:
-        """Close after the next answer, which announces that."""
+        """Close after the next response, which says so in a header."""
 
     @abstractmethod
     def stop(self) -> None:
@@ -124,7 +126,7 @@ class Connection(asyncio.Protocol):
 
     @abstractmethod
     def cut_off(self) -> None:
-        """End the connection and its request at once. Unsent answers are lost."""
+        """End the connection and its request at once. Unsent responses are lost."""
 
     @property
     def has_unsent(self) -> bool:
@@ -135,11 +137,12 @@ class Connection(asyncio.Protocol):
         )
 
     def is_stuck(self) -> bool:
-        """Check once more; True if the client has read nothing in the last checks.
+        """Run one check. True if the client has read nothing in the last few checks.
 
-        Counted in checks, not in time, so that a paused process cuts off no client when
-        it continues. The amount to be sent may stay the same while the client reads: a
-        long answer is sent in pieces, each as soon as there is room.
+        It counts checks, not time, so that a process that was paused disconnects no
+        client when it resumes. The number of unsent bytes may stay the same while the
+        client reads, because a long response refills the buffer as soon as there is
+        room.
         """
         if self.is_lost:
             return False
@@ -160,7 +163,7 @@ class RefusedConnection(asyncio.Protocol):
     """A connection beyond the limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Close it without an answer, because sending one could block."""
+        """Close it without a response, because sending one could block."""
         cast(asyncio.Transport, transport).abort()
 
 
@@ -176,7 +179,7 @@ class PendingConnection(asyncio.Protocol):
     ) -> None:
         """``ready`` makes the protocol for the time after the handshake."""
         self._ready = ready
-        # With TLS: the transport below it.
+        # With TLS, the underlying TCP transport.
         self.tcp: asyncio.Transport | None = None
         self.handshake: Handshake | None = None
 
@@ -205,7 +208,7 @@ class Connections:
     ) -> None:
         self._overload = overload
         self._max_connections = max_connections
-        # How many fit into the memory; see ``shed``.
+        # How many connections fit into memory; see ``shed``.
         self._fitting = max_connections
         self.held: Holdings[Closable] = Holdings()
         self._spare = min(MAX_SPARE, int(max_connections * SPARE_SHARE))
@@ -219,9 +222,10 @@ class Connections:
         self._none_open.set()
         self._timer: asyncio.TimerHandle | None = None
         self._next_log_s = 0.0
-        # Whether each connection ends with its next answer.
+        # Whether each connection ends with its next response.
         self._are_ending = False
-        # Until this time of the loop, more connections are expected during a stop.
+        # During shutdown, more connections are expected until this time of the loop's
+        # clock.
         self._more_until_s = 0.0
         self._is_stopping = False
 
@@ -231,7 +235,7 @@ class Connections:
 
     @property
     def use(self) -> tuple[int, int]:
-        """How many there are and may be, by files or memory, whichever is fuller."""
+        """(used, maximum) for the limit that is closest: open files or memory."""
         by_files = len(self._open) + len(self._pending), self._max_connections
         by_memory = len(self._open), self._fitting
         return max(by_files, by_memory, key=lambda use: use[0] / use[1])
@@ -247,13 +251,15 @@ class Connections:
     ) -> PendingConnection | RefusedConnection:
         """Return the protocol of a new connection.
 
-        At the limit it replaces one of the heaviest user. If all users are light, a few
-        connections are closed after their first answer, and all others at once. Pending
-        connections count, too, because many are accepted before the first is ready.
+        At the limit, it replaces a connection of the user with the most connections. If
+        no user has many, a few new connections get one response each, and the rest are
+        closed at once. Pending connections count, too, because many are accepted before
+        the first is ready.
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
-        # Closed connections count for some more turns. A crowd of handshakes has no
-        # user yet, and must not displace lighter users.
+        # A closed connection still counts for a few more loop turns. A flood of
+        # handshakes has no user yet, and must not displace users with fewer
+        # connections.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -265,7 +271,7 @@ class Connections:
 
         def ready(pending: PendingConnection) -> Connection | RefusedConnection:
             self._pending.discard(pending)
-            if self._is_stopping:  # Only connections that were open then are ended.
+            if self._is_stopping:  # ``begin_stop`` would not close it.
                 return RefusedConnection()
             connection = make()
             if is_spare:
@@ -275,7 +281,7 @@ class Connections:
                 now_s = self._loop.time()
                 self._more_until_s = now_s + MORE_FOLLOW_S
             if not self._young:
-                self._loop.call_later(YOUNG_S, self._time_young)
+                self._loop.call_later(YOUNG_S, self._track_young)
             self._young.append(connection)
             self._open.add(connection)
             self._none_open.clear()
@@ -285,7 +291,7 @@ class Connections:
         self._pending.add(pending)
         return pending
 
-    def _time_young(self) -> None:
+    def _track_young(self) -> None:
         young, self._young = self._young, []
         for connection in self._open.intersection(young):
             connection.held = self.held
@@ -301,8 +307,11 @@ class Connections:
             yield
 
     def _close_one(self, light: int = 0) -> bool:
-        """Return False if no user holds more than ``light``, or than a few."""
-        self._time_young()
+        """Close one of the heaviest user's connections.
+
+        Return False if no user holds more than ``light`` and FEW_CONNECTIONS.
+        """
+        self._track_young()
         user = self.held.heaviest()
         if self.held.held_by(user) <= max(light, FEW_CONNECTIONS):
             return False
@@ -344,15 +353,16 @@ class Connections:
             self._loop.call_soon(self._cut_off_stuck, left)
 
     def end_soon(self) -> None:
-        """Close each connection after its next answer, new ones as well."""
+        """Close each connection after its next response, new ones as well."""
         self._are_ending = True
         for connection in list(self._open):
             connection.end_soon()
 
     async def clients_gone(self, *, until_s: float, hurry: asyncio.Event | None) -> int:
-        """Wait until clients have no connection, and open none; return how many remain.
+        """Wait until clients have left and open no connections. Return how many remain.
 
-        It ends at ``until_s`` in the loop's time, and when ``hurry`` is set.
+        The wait ends early at ``until_s`` on the loop's clock, or when ``hurry`` is
+        set.
         """
         loop = self._loop
         if (kept := self._kept()) and loop.time() < until_s:
@@ -381,8 +391,8 @@ class Connections:
     async def all_closed(self) -> None:
         """Wait until no connection is open.
 
-        Clients with TLS close theirs only when they use it again, so those that have
-        received everything are not awaited for long.
+        A TLS client closes its side only when it next uses the connection. So we wait
+        only briefly for clients that have received everything.
         """
         while any(one.is_answering for one in self._open):
             await asyncio.sleep(LOOK_EVERY_S)
@@ -395,7 +405,7 @@ class Connections:
         await self._none_open.wait()
 
     def close(self) -> None:
-        """Cut off the remaining connections."""
+        """Abort the remaining connections."""
         if self._timer is not None:
             self._timer.cancel()
         for connection in list(self._open):

@@ -16,16 +16,16 @@ from collections.abc import Callable
 # The soft and the hard limit.
 Limit = tuple[int, int]
 
-# What Linux allows by default (fs.nr_open). It replaces "no limit".
+# Linux's default maximum (fs.nr_open). It is used if the limit is "unlimited".
 MAX_DESCRIPTORS = 1_048_576
 RESERVED_DESCRIPTORS = 256
-# ``node/health_checks.py`` divides them.
+# The most descriptors for health checks. ``node/health_checks.py`` divides them up.
 MAX_FOR_CHECKS = 4_096
 MAX_FOR_DNS = 256
 MAX_FOR_XDS = 4_096
 LEAST_CONNECTIONS = 64
-# What a replica without clients has open, with a snapshot under way. If hardly more is
-# allowed, clients get less than LEAST_CONNECTIONS.
+# The descriptors that a replica needs without any clients, while it writes a snapshot.
+# If the limit is barely higher, clients get fewer than LEAST_CONNECTIONS.
 OWN_DESCRIPTORS = 64
 
 
@@ -42,7 +42,7 @@ def write_limit(limit: Limit) -> None:
 def raise_limit(
     read: Callable[[], Limit] = read_limit, write: Callable[[Limit], None] = write_limit
 ) -> str:
-    """Raise the soft limit to the hard one; return why not, or an empty text."""
+    """Raise the soft limit to the hard limit. Return the error, or "" on success."""
     try:
         soft, hard = read()
         wanted = _bounded(hard)
@@ -67,12 +67,12 @@ def connections_allowed(soft_limit: int) -> int:
 
 
 def for_dns(soft_limit: int) -> int:
-    """Return how many of the clients may be those of DNS: at most an eighth."""
+    """Return how many of the connections DNS may use: at most an eighth."""
     return max(1, min(MAX_FOR_DNS, connections_allowed(soft_limit) // 8))
 
 
 def for_xds(soft_limit: int) -> int:
-    """Return how many of the clients may be those of xDS: at most a third."""
+    """Return how many of the connections xDS may use: at most a third."""
     return max(1, min(MAX_FOR_XDS, connections_allowed(soft_limit) // 3))
 
 

@@ -1,9 +1,10 @@
 """The response to a plain HTTP request at a TLS port.
 
-Clients and load balancers go on to their next address after a closed connection, but
-take a 400 as final. So the 400 that says to use https is sent only if no next address
-can help. One can while another replica has no TLS yet. And our own programs and Eureka
-clients may know both an http and an https address of each replica.
+Clients and load balancers try their next address after a closed connection, but treat a
+400 as final. So the 400 that says to use https is sent only if trying another address
+cannot help. It can help while another replica has no TLS yet. It can also help our own
+programs and Eureka clients, which may know both an http and an https address of each
+replica.
 """
 
 import re
@@ -12,7 +13,8 @@ MAX_HEADERS_BYTES = 32 * 1024
 END_OF_HEADERS = b"\r\n\r\n"
 
 _METHODS = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH ", b"DELETE ", b"OPTIONS ")
-# The library has no User-Agent of its own, but every release sends one of these types.
+# Our library has no User-Agent of its own, but every release sends one of these Accept
+# types.
 _MAY_KNOW_HTTPS = re.compile(
     rb"\A\w+ /eureka/"
     rb"|\r\n(accept: (application/json|text/event-stream)\r\n|user-agent: registry-)",

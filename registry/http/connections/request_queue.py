@@ -1,9 +1,9 @@
 """Which requests wait under overload, and for how long: one queue for each priority.
 
-The shares decide the order in which clients notice an overload: listings are refused
-first, then registrations. Discovery and heartbeats only become slower. The fast path
-answers within microseconds and has a queue of its own (`fast/fast_path.py`); its
-registrations wait here, too.
+Each priority's share of the event loop decides the order in which clients notice an
+overload: listings are refused first, then registrations. Discovery and heartbeats only
+become slower. The fast path answers within microseconds and has a queue of its own
+(`fast/fast_path.py`); its registrations wait here, too.
 """
 
 from collections.abc import Awaitable, Mapping
@@ -25,15 +25,15 @@ class Priority(Enum):
 
     # Discovery, heartbeats, probes, and all that operators need.
     FIRST = "urgent"
-    # New streams, and blocking queries that a change has woken. They come by the
-    # thousand, and would be back at once if they were refused.
+    # New streams, and blocking queries that a change has woken. They arrive by the
+    # thousand, and would retry at once if they were refused.
     WATCH = "watch"
     # Picks and reports: one request may hold hundreds.
     BATCH = "batch"
     REGISTRATION = "registration"
-    # Requests to take a lock. Its renewals and its release are FIRST.
+    # Requests to acquire a lock. Renewals and releases have priority FIRST.
     LOCK = "lock"
-    # Answers about many services, for people and tools.
+    # Responses about many services, for people and tools.
     COSTLY = "costly"
 
 
@@ -51,8 +51,9 @@ SHARES: dict[Priority, Share] = {
 async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
     """Return when a read of this connection may start. Raises Overloaded.
 
-    It leaves the queue if its connection is lost. A client that has only stopped
-    sending may still read; it keeps its place, and counts among the connections.
+    The read leaves the queue if its connection is lost. A client that has only
+    half-closed may still read, so it keeps its place, and still counts towards the
+    connection limit.
     """
     if queue.enter():
         return
@@ -78,7 +79,7 @@ class RequestQueues:
         return self._of[priority]
 
     def enter(self, request: web.Request, priority: Priority) -> Awaitable[None] | None:
-        """Return None if a request may start now, else what it must wait for."""
+        """Return None if a request may start now, or else an awaitable for its turn."""
         queue = self._of[priority]
         if queue.enter():
             return None
@@ -87,5 +88,5 @@ class RequestQueues:
         return wait_for_turn(queue, cast(ApiProtocol, request.protocol))
 
     def counters(self) -> dict[str, float]:
-        """Return the numbers that a scrape shows."""
+        """Return the values of the metrics."""
         return {"registry_requests_waiting": sum(map(len, self._of.values()))}

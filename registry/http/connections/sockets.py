@@ -1,4 +1,4 @@
-"""What only the kernel knows about a connection, and how to end one gently."""
+"""Reads a connection's state from the kernel, and closes connections gracefully."""
 
 import asyncio
 import fcntl
@@ -9,36 +9,36 @@ import sys
 import termios
 from contextlib import suppress
 
-# How long to read on after a refusal or the last answer, so that the client can still
-# read it.
+# How long to keep reading after a refusal or the last response, so that the client can
+# still read that response.
 LINGER_S = 2.0
-# The place of ``tcpi_bytes_acked`` in Linux' ``tcp_info``.
+# The offset of ``tcpi_bytes_acked`` in Linux's ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
-# The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
+# The offsets of tcpi_retransmits plus tcpi_probes, and of tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
-# The same for tcpi_unacked. For a listener, it counts the connections that wait.
+# The offset of tcpi_unacked. For a listener, it counts the unaccepted connections.
 _UNACKED = slice(24, 28)
 _SO_BUF_LOCK, _RCVBUF_LOCK = 72, 2
-# A Python that was built for old kernels, such as conda's, lacks this name of Linux.
+# A Python that was built for old kernels, such as conda's, lacks this Linux constant.
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 DEAD_AFTER_MS = 45_000
 # A host that dies does not close its connections, so its watches would count as callers
-# for many minutes. With these options the system ends idle ones after 45 s of silence.
-# For the others see ``is_peer_dead``.
+# for many minutes. With these keepalive options, the kernel ends an idle connection
+# after 45 s of silence. For connections with unsent data, see ``is_peer_dead``.
 DEAD_PEER_OPTIONS = {
     "TCP_KEEPIDLE": 25,
-    "TCP_KEEPALIVE": 25,  # The same on macOS.
+    "TCP_KEEPALIVE": 25,  # macOS's name for TCP_KEEPIDLE.
     "TCP_KEEPINTVL": 5,
     "TCP_KEEPCNT": 4,
 }
 
 
 def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
-    """Close a connection so that the client can still read the last answer.
+    """Close a connection so that the client can still read the last response.
 
     A socket that is closed with unread bytes resets the connection, which destroys
-    answers on their way. So we only end our direction, and read on until the client
-    closes. TLS does that by itself.
+    responses in flight. So we only shut down our sending side, and keep reading until
+    the client closes. TLS does that by itself.
     """
     if transport.can_write_eof():
         with suppress(OSError):  # The client has reset the connection already.
@@ -49,16 +49,16 @@ def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> No
 
 
 def close(transport: asyncio.BaseTransport) -> None:
-    """Close it only once: after a second time, asyncio's TLS transport is unusable."""
+    """Close a transport only once: a second close breaks asyncio's TLS transport."""
     if not transport.is_closing():
         transport.close()
 
 
 def reset_at_close(transport: asyncio.BaseTransport, *, resets: bool = True) -> None:
-    """Make a close drop the unsent bytes, and reach the peer as an error."""
+    """Make the close send a TCP reset, which drops unsent bytes."""
     if not transport.is_closing():
         own, linger = transport.get_extra_info("socket"), struct.pack("ii", resets, 0)
-        # Below TLS, the socket may have gone already.
+        # With TLS, the underlying socket may be gone already.
         with suppress(AttributeError, OSError, ValueError):
             own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
@@ -88,9 +88,10 @@ def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
 
 
 def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
-    """Stop or resume the growth of the kernel's buffer. It needs Linux 5.15.
+    """Stop or resume the autotuning of the receive buffer. Needs Linux 5.15.
 
-    Setting SO_RCVBUF would stop it for good, and cut it to ``net.core.rmem_max``.
+    Setting SO_RCVBUF would stop it for good, and cap the buffer at
+    ``net.core.rmem_max``.
     """
     if sys.platform == "linux":
         with suppress(OSError):
@@ -100,8 +101,8 @@ def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
 def kernel_unsent_bytes(transport: asyncio.Transport) -> int:
     """Return the bytes in the kernel's buffer that the client has not acknowledged.
 
-    That buffer holds megabytes, and takes more only when a third is free. So a slow
-    client reads for long before our own buffer shrinks.
+    That buffer holds megabytes, and accepts more only when a third is free. So a slow
+    client reads for a long time before our own buffer shrinks.
     """
     held = bytes(4)
     try:
@@ -125,14 +126,14 @@ def has_unread(transport: asyncio.Transport) -> bool:
 
 
 def acked_bytes(transport: asyncio.Transport) -> int:
-    """Return the bytes that the client has acknowledged so far; 0: not known."""
+    """Return the bytes that the client has acknowledged so far, or 0 if unknown."""
     return int.from_bytes(
         _tcp_info(transport.get_extra_info("socket"))[_BYTES_ACKED], sys.byteorder
     )
 
 
 def detect_dead_peers(own: socket.socket) -> None:
-    """Set the options that this system has. A listener's connections inherit them."""
+    """Enable TCP keepalive. A listener's connections inherit the options."""
     with suppress(OSError):  # macOS refuses options after a reset.
         own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in DEAD_PEER_OPTIONS.items():
@@ -141,9 +142,9 @@ def detect_dead_peers(own: socket.socket) -> None:
 
 
 def is_peer_dead(transport: asyncio.Transport) -> bool:
-    """True if the client's host has long been silent, despite repeated packets.
+    """True if the client's host has been silent for long, despite retransmissions.
 
-    TCP_USER_TIMEOUT would also end a living client that reads slowly.
+    TCP_USER_TIMEOUT is not used, as it would also drop a live client that reads slowly.
     """
     info = _tcp_info(transport.get_extra_info("socket"))
     silent_ms = int.from_bytes(info[_LAST_ACK_MS], sys.byteorder)
@@ -151,7 +152,7 @@ def is_peer_dead(transport: asyncio.Transport) -> bool:
 
 
 def unaccepted(listener: socket.socket) -> int:
-    """Return how many connections wait to be accepted; 0: none, or not known."""
+    """Return how many connections wait to be accepted, or 0 if that is unknown."""
     return int.from_bytes(_tcp_info(listener)[_UNACKED], sys.byteorder)
 
 
@@ -159,5 +160,5 @@ def _tcp_info(own: socket.socket) -> bytes:
     try:
         info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
     except OSError, ValueError, AttributeError:
-        return b""  # Not Linux, or the socket in the data directory.
+        return b""  # Not Linux, or a Unix socket.
     return bytes(info)

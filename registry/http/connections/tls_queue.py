@@ -4,10 +4,10 @@
               --a plain HTTP request--> refused
 
 A handshake takes milliseconds of processor time, and thousands of clients can ask for
-one in the same moment. All at once they would keep the leader from its followers. A
-client enters the queue with its first bytes, as silent connections cost nothing. It
-leaves the queue when it disconnects, or clients that reconnect again and again would
-fill it. `handshakes.py` says whose turn it is.
+one in the same moment. Running them all at once would delay the leader's heartbeats to
+its followers. A client enters the queue with its first bytes, as silent connections
+cost nothing. It leaves the queue when it disconnects, or clients that reconnect again
+and again would fill it. `handshakes.py` says whose turn it is.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from registry.http.connections.limits import Closable
 from registry.limits.budgets.holdings import Holdings
 from registry.support.private_apis.tls import release_pages
 
-# After so many bytes reading pauses: a ClientHello is much smaller.
+# Reading pauses after this many bytes. A ClientHello is much smaller.
 MAX_HELLO_BYTES = 64 * 1024
 
 # Makes the protocol that speaks TLS over a transport.
@@ -35,8 +35,9 @@ MakeTls = Callable[[asyncio.Transport, Handshake], asyncio.BufferedProtocol]
 class QueuedHandshake(asyncio.Protocol):
     """A connection before its handshake.
 
-    It ends if its client sends nothing in time. Until then it is ``Closable``. A
-    connection with a plain HTTP request keeps that deadline, and stays ``Closable``.
+    It is aborted if its client sends nothing in time. Until the first bytes arrive, it
+    can also be closed to make room (``Closable``). If they are a plain HTTP request,
+    both remain true.
     """
 
     def __init__(
@@ -145,8 +146,8 @@ class QueuedHandshake(asyncio.Protocol):
             return
         transport.pause_reading()
         protocol = self._make_tls(transport, self._queues.begin(self._client))
-        # After a failure a traceback keeps this object alive. Without this line, the
-        # object would keep its place among the connections.
+        # After a failed handshake, a traceback keeps this object alive. Drop the
+        # reference, or the connection would still count towards the limit.
         self._make_tls = None
         release_pages(protocol)
         transport.set_protocol(protocol)

@@ -4,9 +4,9 @@
          --no room--> waits --some in each turn--> starts
                             --waited too long--> Overloaded
 
-Raft runs on the same loop, and followers miss a leader after a few tenths of a second.
-So no number of clients may make a turn long. Waiting costs nothing, while a refused
-client sends its request again at once.
+Raft runs on the same loop, and followers start an election after a few tenths of a
+second of silence. So a turn must stay short, however many clients there are. Waiting
+costs nothing, while a refused client sends its request again at once.
 
 A short queue is first come, first served. In a long one, the oldest client is about to
 give up. Serving it first would waste all work, and the queue would never get shorter.
@@ -23,9 +23,9 @@ from registry.errors import Overloaded
 from registry.limits.overload import LONG_WAIT_S
 from registry.ports import Clock
 
-# Only so many are refused in one turn, because a refusal takes time, too.
+# The most refusals in one turn, because a refusal takes time, too.
 MAX_REFUSED_PER_TURN = 16
-# How often a queue that is held back asks whether it may go on.
+# How often a queue that is held back checks whether it may continue.
 HELD_BACK_S = 0.005
 
 
@@ -36,17 +36,17 @@ class Share(NamedTuple):
     turns: int
     # Work that has waited this long is refused.
     max_wait_s: float
-    # How much of a start a small piece of work uses, if it need not wait.
+    # The fraction of a start that a small piece of work costs, if it need not wait.
     small_costs: float = 1
-    # In a long queue, one of so many starts goes to the oldest.
+    # In a long queue, every n-th start goes to the oldest waiter.
     oldest_every: int = 4
 
 
 class TurnQueue:
     """The work that waits for a share of the event loop.
 
-    Invariant: the next period of ``turns`` is scheduled while work waits, or has
-    entered in the present one.
+    Invariant: the next period (``Share.turns`` turns of the loop) is scheduled whenever
+    work is waiting or has started in the current period.
     """
 
     def __init__(
@@ -56,9 +56,9 @@ class TurnQueue:
         self._clock = clock
         self._share = share
         self._on_refused = on_refused
-        # What may still start in this period.
+        # The number of starts that are left in this period.
         self.room: float = share.starts
-        # The turns until the next period; 0: no period is scheduled.
+        # The turns until the next period, or 0 if none is scheduled.
         self._turns_left = 0
         self._starts = 0
         # While this returns True, no new period begins.
@@ -69,11 +69,10 @@ class TurnQueue:
         )
 
     def __len__(self) -> int:
-        """Return how many wait."""
         return len(self._waiting)
 
     def waited_s(self) -> float:
-        """Return how long the oldest has waited."""
+        """Return how long the oldest waiter has waited."""
         now_s = self._clock.now_s()
         return now_s - next(iter(self._waiting.values()), now_s)
 
@@ -97,8 +96,8 @@ class TurnQueue:
         self._schedule()
         return waiter
 
-    # ``renew`` and ``call`` serve work so short that a callback per turn would be
-    # noticed. Such work lowers ``room`` itself, by as much as it has used.
+    # ``renew`` and ``call`` are for work so short that one callback per turn would be a
+    # measurable overhead. Such work subtracts its own cost from ``room``.
 
     def renew(self) -> bool:
         """Begin a new period if none is scheduled; return whether there is room again.
@@ -137,7 +136,7 @@ class TurnQueue:
         self.room = self._share.starts
         try:
             self._start_waiting()
-        finally:  # The others still wait, even if a callback has raised.
+        finally:  # Keep serving the other waiters, even if a callback has raised.
             if self._waiting or self.room < self._share.starts:
                 self._schedule()
 

@@ -1,1 +1,1 @@
-"""The fast path: frequent requests, answered from bytes without aiohttp."""
+"""The fast path: answers frequent requests without aiohttp."""

@@ -1,16 +1,17 @@
-"""Answers a read again from bytes, until what it depends on changes.
+"""Caches the bytes of a read's response, until the data behind it changes.
 
-    target, token and the like --> a read that was permitted --> its source's bytes
+    target, token, varying headers --> a permitted read --> its source's bytes
 
-Many reads share the bytes of one source. They are rendered once for each version of the
-source, and kept in parts, without what changes with the time:
+Many reads share the bytes of one ``Source``. The bytes are rendered once for each
+version of the source, and kept in parts, without the parts that change with time:
 
-    top | contact with the leader | rest of the head | date | body
+    top | leader contact headers | other headers | date | body
 
-A period is a second in which the contact with the leader stays the same. All answers
-of a period share the contact and the date. The first answers of a period are also kept
-whole, so a service that is read all the time costs no joining. A replica whose answers
-need a warning about their age (I10) has no period.
+A "period" is a second in which the contact with the leader stays the same. All
+responses in a period share the contact headers and the date. The first responses of a
+period are also kept whole, so the parts need no joining for a service that is read all
+the time. A replica whose responses need a staleness warning (invariant I10) has no
+period, and serves nothing from this cache.
 """
 
 from collections.abc import Callable, Hashable
@@ -35,28 +36,32 @@ from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 from registry.limits.budgets.cache import Cache
 
-# How often to check whether the period has ended, and also when that can be foreseen.
-# The view of the cluster is costly. Only the answers that check are timed.
+# How often to check whether the period has ended. It is also checked when its end is
+# due. The check needs the view of the cluster, which is costly. Only the responses that
+# run the check are timed for the metrics.
 CHECK_EVERY_S = 0.05
-# Rendering uses the room of one answer in a turn for each such time that it takes.
+# Rendering is charged to the turn's budget as one cached response per this much time.
 ANSWER_S = 0.000_02
-# A header that tells the time since the leader's last contact is off by less than this.
-# The age from which answers need a warning is a multiple of it.
+# The precision of the header with the time since the last contact with the leader. The
+# age at which responses need a staleness warning is a multiple of this step.
 CONTACT_STEP_MS = 200
-# The oldest entries are dropped first. Then their handler answers once more. An answer
-# shares its body with the protocol's own cache, but counts it, as it may outlive that.
+# The cache sizes. The oldest entries are evicted first; their handler then runs again.
+# A response shares its body with the protocol's own cache, but the body is counted
+# here, too, as the response may outlive that cache's entry.
 MAX_READS_BYTES = 64 * 1024 * 1024
 MAX_ANSWERS_BYTES = 256 * 1024 * 1024
-# These bounds are for a catalog of this size. A smaller one has its share of them, so
-# that invented filters cannot fill the memory of a small replica.
+# The cache sizes above apply to a catalog of this size. A smaller catalog gets a
+# proportional share, so that arbitrary filters cannot fill the memory of a small
+# replica.
 FULL_SERVICES, FULL_INSTANCES = 10_000, 50_000
 LEAST_READS_SHARE, LEAST_ANSWERS_SHARE = 1 / 2, 1 / 4
-# What an entry costs in addition to its texts, about.
+# The approximate overhead of a cache entry, in addition to its strings.
 READ_BYTES, ANSWER_BYTES = 800, 2_500
-# What each byte of a target costs in a source, about: it may name a thousand tags.
+# The approximate bytes that a source needs per byte of the request target, which may
+# name a thousand tags.
 TARGET_COST = 10
-# The whole answers of a period. Each counts as more than it is, which keeps them so few
-# that the end of a period is no burst.
+# The budget for the whole responses of a period, and a surcharge on each. The surcharge
+# keeps them so few that freeing them at the end of a period causes no latency spike.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
 # Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
 # that read.
@@ -64,12 +69,12 @@ _AFTER_BARRIER = "\0"
 
 
 class _Answer(msgspec.Struct, gc=False, eq=False):
-    # None: it was dropped.
+    # None once the entry has been evicted.
     source: Source | None
     source_bytes: int
-    # The reads that have noted a caller at this version.
+    # The reads that have recorded a caller's lookup at this version.
     noted: set[_Read]
-    # None: there are no parts.
+    # The version of the rendered parts below; None if they are not valid.
     version: Hashable = None
     headers: Headers = ()
     etag: str | None = None
@@ -78,7 +83,7 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     # Empty if the source has ``body_at``.
     body: bytes = b""
     body_bytes: int = 0
-    # Empty unless it is kept for this period.
+    # The joined response, if it is kept for this period. Otherwise empty.
     whole: bytes = b""
 
 
@@ -87,11 +92,11 @@ class _Read(msgspec.Struct, gc=False, eq=False):
     route: FastRoute
     rate_limit: RateLimit | None
     expires_s: float | None
-    # The latencies leave out blocking queries.
+    # False for blocking queries, which the latency metrics leave out.
     is_timed: bool
-    # None: the client is no caller.
+    # The lookup to record. None if the client is only an observer.
     asked: Asked | None
-    # The names or addresses of the callers that were noted lately.
+    # The names or addresses of the callers whose lookups were recorded recently.
     noted: set[str]
     barrier: Barrier | None = None
     entry_ids: tuple[str, ...] = ()
@@ -99,7 +104,7 @@ class _Read(msgspec.Struct, gc=False, eq=False):
 
 
 class CachedAnswers:
-    """Invariant: the tokens of ``_tokens`` have permitted each of ``_reads``."""
+    """Invariant: every entry in ``_reads`` was authorized under ``_tokens``."""
 
     def __init__(
         self, context: ServerContext, encoder: Encoder, queue: TurnQueue
@@ -118,7 +123,7 @@ class CachedAnswers:
         self._check_at_s = 0.0
         self._cluster_id = ""
         self._schema = context.catalog.rules.schema
-        # These belong to the period.
+        # These fields are reset for each period.
         self._second = 0
         self._ending = b""
         self._contacts: dict[Callable[[], Headers] | None, bytes] = {}
@@ -135,10 +140,10 @@ class CachedAnswers:
         is_timed: bool,
         asked: Asked | None = None,
     ) -> None:
-        """Answer a read here from now on. The present tokens must have permitted it.
+        """Cache a read. It must have been authorized under the current tokens.
 
-        ``identity`` is what the connection proves of its client. ``reply`` is the
-        handler's, with a source.
+        ``identity`` is what the connection itself proves about the client, such as its
+        certificate. ``reply`` is the handler's response, which must have a source.
         """
         source, body = reply.source, reply.body
         if source is None or not isinstance(body, bytes):
@@ -152,10 +157,10 @@ class CachedAnswers:
             answer = _Answer(source, TARGET_COST * len(sent.target), set())
             self._answers.put(source.key, answer, answer.source_bytes + len(body))
         else:
-            answer.source = source  # The former one may have ended.
+            answer.source = source  # The former source may no longer be valid.
             if len(body) > answer.body_bytes:
                 self._resize(answer, source, len(body))
-        if source.barrier is not None:  # Its time includes the wait.
+        if source.barrier is not None:  # Its latency would include the wait.
             identity, is_timed = identity + _AFTER_BARRIER, False
         key = (sent.target, sent.head.variant, identity)
         if grant is None:
@@ -178,7 +183,7 @@ class CachedAnswers:
         return (read and read.token_name) or sent.head.origin or address
 
     def barrier_of(self, sent: Sent, identity: str) -> Barrier | None:
-        """Return what a GET must wait for, if it was answered with a barrier before."""
+        """Return the barrier that a cached GET must pass first, if it has one."""
         key = (sent.target, sent.head.variant, identity + _AFTER_BARRIER)
         read = self._reads.get(key)
         is_valid = self._tokens is self._gate.tokens
@@ -193,10 +198,10 @@ class CachedAnswers:
     def answer(
         self, sent: Sent, identity: str, address: str, now_s: float, is_new: bool = True
     ) -> bytes | None:
-        """Return the whole answer to a GET; None: its handler must answer.
+        """Return the cached response to a GET, or None if the handler must run.
 
-        ``now_s`` is the event loop's time. Only a new request counts for a rate limit,
-        and is noted as a look-up from ``address``.
+        ``now_s`` is the event loop's time. Only a new request counts towards a rate
+        limit, and is recorded as a lookup from ``address``.
         """
         head = sent.head
         read = self._reads.get((sent.target, head.variant, identity))
@@ -218,7 +223,7 @@ class CachedAnswers:
             return None
         version, data = source.version(), answer.whole
         if not data or version != answer.version:
-            data = self._present(answer, source, version)
+            data = self._assemble(answer, source, version)
             if not data:
                 if limit is not None:
                     limit.take_back()  # The guard will count it.
@@ -250,7 +255,7 @@ class CachedAnswers:
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
-        if not read.noted:  # The first hit in a round of the look-ups.
+        if not read.noted:  # The first hit in this round of ``Lookups``.
             self._gate.used.add(read.entry_ids)
             lookups.remember(read.answer.noted, read)
         lookups.remember(read.noted, caller)
@@ -260,12 +265,12 @@ class CachedAnswers:
             for seen in seen_in((services, way, head.said or "", token), address):
                 lookups.note(*seen)
 
-    def _present(self, answer: _Answer, source: Source, version: Hashable) -> bytes:
-        """Return the whole answer of this period; empty: the handler must answer."""
+    def _assemble(self, answer: _Answer, source: Source, version: Hashable) -> bytes:
+        """Return the whole response for this period, or b"" if the handler must run."""
         began_s = self._now_s()
         try:
             if version is None:
-                return self._unique(answer, source)
+                return self._render_once(answer, source)
             body: bytes | None = answer.body
             if version != answer.version:
                 body = self._render(answer, source, version)
@@ -278,7 +283,7 @@ class CachedAnswers:
             if (contact := self._contacts.get(source.contact)) is None:
                 contact = lines_of(source.contact()) if source.contact else b""
                 self._contacts[source.contact] = contact
-        except Exception:  # A defect. The handler will meet it too, and log it.
+        except Exception:  # A bug. The handler will hit it too, and log it.
             return b""
         finally:
             self._queue.room -= (self._now_s() - began_s) // ANSWER_S
@@ -289,8 +294,8 @@ class CachedAnswers:
             answer.whole = data
         return data
 
-    def _unique(self, answer: _Answer, source: Source) -> bytes:
-        """Return an answer that is valid only now."""
+    def _render_once(self, answer: _Answer, source: Source) -> bytes:
+        """Render a response that is valid only for this request."""
         reply = source.render()
         if reply is None or not isinstance(reply.body, bytes):
             return b""
@@ -300,7 +305,7 @@ class CachedAnswers:
     def _render(
         self, answer: _Answer, source: Source, version: Hashable
     ) -> bytes | None:
-        """Keep the parts of a version, and return its present body."""
+        """Render and store the parts of a version. Return its current body."""
         reply = source.render()
         if reply is None or not isinstance(body := reply.body, bytes):
             return None
@@ -321,7 +326,8 @@ class CachedAnswers:
         if headers != answer.headers:
             answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
-            while answer.noted:  # The same callers may get nothing now.
+            # Record these lookups again: their result may be empty now.
+            while answer.noted:
                 answer.noted.pop().noted.clear()
         answer.version, answer.whole = version, b""
 

@@ -1,4 +1,4 @@
-"""Answers as bytes, with the same headers in the same order as aiohttp sends them."""
+"""Encodes responses, with the same headers in the same order as aiohttp."""
 
 from email.utils import formatdate
 from http import HTTPStatus
@@ -18,7 +18,7 @@ LAST_CHUNK = b"0\r\n\r\n"
 
 
 class Encoder:
-    """Keeps the last heads: the writes of one log entry have the same head."""
+    """Caches encoded headers, as all writes in one log entry get the same headers."""
 
     def __init__(self, node_id: str) -> None:
         self._node = (NODE_HEADER, node_id)
@@ -27,7 +27,7 @@ class Encoder:
         self._ending = b""
 
     def head(self, status: int, headers: Headers, body_bytes: int) -> bytes:
-        """Return an answer up to its body."""
+        """Return a response's status line and headers."""
         if time() // 1 != self._second:
             self.ending()
         key = (status, headers, body_bytes)
@@ -40,7 +40,7 @@ class Encoder:
         return head
 
     def beginning(self, status: int, headers: Headers, body_bytes: int) -> bytes:
-        """Return a head up to its date."""
+        """Return the status line and the headers that come before Date."""
         if self._node not in headers:
             headers = (*headers, self._node)
         if status not in _WITHOUT_LENGTH:
@@ -48,12 +48,12 @@ class Encoder:
         return _STATUS_LINES[status] + lines_of(headers)
 
     def chunked_head(self, status: int, headers: Headers) -> bytes:
-        """Return the head of an answer whose length is not known."""
+        """Return the status line and headers of a response of unknown length."""
         headers = (*headers, self._node, ("Transfer-Encoding", "chunked"))
         return _STATUS_LINES[status] + lines_of(headers) + self.ending()
 
     def ending(self) -> bytes:
-        """Return the rest of each head in this second."""
+        """Return the Date and Server headers for this second, and the blank line."""
         if (second := time() // 1) != self._second:
             date, self._second = formatdate(second, usegmt=True), second
             self._ending = f"Date: {date}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n".encode()
@@ -75,5 +75,5 @@ def chunk(piece: bytes) -> bytes:
 
 
 def last(answer: bytes) -> bytes:
-    """Return an answer that announces the end of its connection."""
+    """Add ``Connection: close`` to an encoded response."""
     return answer.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)

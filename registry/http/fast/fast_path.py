@@ -6,12 +6,13 @@
                                       \\---- a change <-------/      a task
 
 These are the same queues, guard and handlers as in aiohttp (`app.py`). The handlers of
-one turn run in a row, and then their answers are sent: a system call between two of
+one turn run in a row, and then their responses are sent: a system call between two of
 them would empty the processor's caches.
 
-Each answer takes microseconds, but ten thousand of them would make a turn of the event
-loop so long that the followers miss their leader. So after some hundreds a connection
-keeps what it receives, and a `TurnQueue` lets it continue in one of the next turns.
+Each response takes microseconds, but ten thousand of them would make a turn of the
+event loop so long that the followers start an election. So after a few hundred, a
+connection buffers what it receives, and a `TurnQueue` lets it continue in one of the
+next turns.
 """
 
 import asyncio
@@ -47,45 +48,47 @@ from registry.http.request import (
 from registry.http.warnings import NOTED
 from registry.support.private_apis.jobs import Job, Jobs
 
-# Cached answers in a turn: about 10 ms. The following costs are counted in those.
+# The budget of one turn, in cached responses: about 10 ms. The costs below use the same
+# unit.
 SHARE = Share(512, 1, inf)
-# A read that its handler answers, or a chunk that goes to aiohttp.
+# The cost of a read that needs its handler, or of a chunk that goes to aiohttp.
 HANDLER_COSTS = 8
-# The end of a connection's input, or its loss, which cancels what waits.
+# The cost of handling a connection's EOF or loss, which cancels its pending work.
 END_COSTS = 4
-# A read that is answered from the cache after a barrier.
+# The cost of a read that is answered from the cache after a barrier.
 BARRIER_COSTS = 2
-# A write costs this, and 1 for each so many bytes of its body.
+# A write costs WRITE_COSTS, plus 1 for every BODY_BYTES of its body.
 WRITE_COSTS, BODY_BYTES = 2, 64
-# An answer costs 1 more for each so many bytes.
+# A response costs 1 more for every SENT_BYTES.
 SENT_BYTES = 16 * 1024
-# Up to this size a body uses only a part of a start in its queue, and is no batch.
+# A body up to this size costs only a fraction of a start in its queue, and skips the
+# queue for batches.
 SMALL_BYTES = 1024
 
 
 class Answered(Client, Protocol):
     """The connection of a request in progress."""
 
-    # What the connection proves of its client.
+    # What the connection itself proves about the client, such as its certificate.
     identity: str
-    # None until a request has shown it.
+    # None until a request identifies the user.
     user: str | None
-    # Gives up the request.
+    # Cancels the request in progress.
     abandon: Callable[[], None] | None
     is_watching: bool
     has_input_ended: bool
 
     def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
-        """Send the answer."""
+        """Send the response."""
 
     async def send(self, data: bytes) -> None:
-        """Send a part of the answer, and wait for room. Raises ConnectionError."""
+        """Send a part of the response, and wait for room. Raises ConnectionError."""
 
     def close(self) -> None:
-        """End without an answer."""
+        """End without a response."""
 
     def cut_off(self) -> None:
-        """End at once, without what is not sent yet."""
+        """Abort the connection, and drop unsent data."""
 
 
 class FastPath:
@@ -111,9 +114,9 @@ class FastPath:
             context.metrics.register_settling(partial(route.settle, context.metrics))
 
     def end_in_turn(self, end: Callable[[], None]) -> None:
-        """Take a step of a connection's end as soon as there is room.
+        """Run one step of closing a connection as soon as the turn has room for it.
 
-        Thousands end at once when a proxy or a machine of clients stops.
+        Thousands of connections end at once when a proxy or a client machine stops.
         """
         if self.queue.room > 0 or self.queue.renew():
             self._end(end)
@@ -131,7 +134,7 @@ class FastPath:
         if found is None or not found[0].route.is_fast:
             return False
         sent.route, sent.match_info = found
-        if query:  # Without its path, a query is more often in yarl's cache.
+        if query:  # Parsing the query alone hits yarl's cache more often.
             sent.query = url_of(f"?{query}").query
         if query or sent.method == "GET" or "%" in path:
             request = PlainRequest()
@@ -172,7 +175,7 @@ class FastPath:
             connection.close()
             return
         except Exception:
-            data = None  # The handler meets the same error.
+            data = None  # The handler will raise the same error.
         else:
             identity, now_s = connection.identity, self._loop.time()
             data = self.cached.answer_after(sent, identity, connection.remote, now_s)
@@ -244,7 +247,7 @@ class FastPath:
             connection.close()
 
     async def _stream(self, sent: Sent, connection: Answered, stream: Stream) -> None:
-        """Send a stream. After its head, an error can only end the connection."""
+        """Send a stream. Once the headers are out, an error aborts the connection."""
         head = self._encoder.chunked_head(stream.status, stream.headers)
         try:
             await connection.send(encoding.last(head) if sent.head.closes else head)
@@ -261,12 +264,12 @@ class FastPath:
         for connection, sent, data in unsent:
             try:
                 connection.answer(sent, data)
-            except Exception as defect:  # The others still get their answers.
+            except Exception as defect:  # The others still get their responses.
                 unexpected(defect, sent.method, sent.target)
                 connection.close()
 
     def _turn(self, route: Route, sent: Sent) -> asyncio.Future[None] | None:
-        """Return what a request must wait for in the queue of its priority."""
+        """Return the future on which a request waits in its queue, if it must."""
         is_small = len(sent.body) <= SMALL_BYTES
         if is_small and route.priority is _BATCH:
             return None
@@ -291,5 +294,5 @@ class FastPath:
             connection.close()
 
 
-# Looking up a member of an enum takes long.
+# Aliases, because looking up an enum member is slow.
 _FIRST, _BATCH = Priority.FIRST, Priority.BATCH

@@ -2,7 +2,7 @@
 
 A request is plain if all servers understand it in the same way: HTTP/1.1 in printable
 ASCII, no header twice except a few harmless ones, a body of known length or none, and
-no header that demands more than an ordinary answer. Everything else is for aiohttp.
+no header that needs special handling, such as Expect. Everything else is for aiohttp.
 """
 
 import re
@@ -23,14 +23,15 @@ from registry.support.names.member_list import MEMBERS_HEADER
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS, MAX_TRACING = 46, 16
-# Beyond this size, all known heads and requests are forgotten.
+# Beyond this size, the caches of parsed headers and requests are cleared.
 MAX_KNOWN_BYTES = 32 * 1024 * 1024
-# What a header or an option costs in addition to its text, and a request, about.
+# The approximate memory overhead of a cached header or query parameter, and of a cached
+# request.
 PAIR_BYTES, REQUEST_BYTES = 200, 500
-# Longer bodies seldom have the same length twice.
+# Requests with longer bodies are not cached, as they seldom repeat a Content-Length.
 MAX_KEPT_BODY_BYTES = 1_024
 
-_DECISIVE = frozenset(
+_NEED_AIOHTTP = frozenset(
     (
         "content-encoding",
         "expect",
@@ -44,19 +45,20 @@ _DECISIVE = frozenset(
 # Java's clients repeat these headers, and offer these protocols in each request. A
 # server may ignore such an offer (RFC 9110, 7.8), and aiohttp does.
 _LISTS = ("accept-encoding", "connection")
-_OFFERS = ("h2c", "TLS/1.2")
-# Wrappers of Go's client add these a second time, as in Terraform's provider for
-# Consul. The first one counts. They decide neither the framing nor a right.
-_FIRST_COUNTS = ("content-type", "user-agent")
-_REPEATABLE = _LISTS + _FIRST_COUNTS
-_KEEPS = frozenset(("keep-alive", "upgrade", "upgrade, http2-settings"))
+_IGNORED_UPGRADES = ("h2c", "TLS/1.2")
+# Wrappers of Go's client, such as Terraform's provider for Consul, send these headers
+# twice. The first value wins. They affect neither the framing nor a permission.
+_FIRST_WINS = ("content-type", "user-agent")
+_REPEATABLE = _LISTS + _FIRST_WINS
+_KEEP_ALIVE_VALUES = frozenset(("keep-alive", "upgrade", "upgrade, http2-settings"))
 _FORWARDED = frozenset(name.lower() for name in FORWARDED)
 _LINE = re.compile(
     r"(GET|PUT|POST|DELETE) (/[A-Za-z0-9_.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1(?=\r\n)"
 ).match
 _HEADER = re.compile(r"\r\n([A-Za-z0-9_.-]++): *+([ -~]*[!-~]|)(?=\r\n|\Z)").findall
 _LENGTH = re.compile(r"[0-9]{1,5}").fullmatch
-# These are new in each request, and no handler reads them.
+# Tracing headers differ in each request, and no handler reads them, so they are
+# dropped.
 _TRACING = re.compile(
     r"\r\n(?ai:traceparent|tracestate|baggage|b3|sentry-trace|uber-trace-id"
     r"|x-(?:request-id|correlation-id|amzn-trace-id|b3-\w+|datadog-[\w-]+))"
@@ -64,31 +66,33 @@ _TRACING = re.compile(
 ).sub
 _END_OF_HEAD = b"\r\n\r\n"
 # ``Borders`` hides these headers from a parser by replacing their last letter.
-_HIDDEN = (*_FIRST_COUNTS, "upgrade")
+_HIDDEN = (*_FIRST_WINS, "upgrade")
 _NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).finditer
 _LONGEST_NAME = max(map(len, _HIDDEN))
 
 
 class Parser(Evictable):
-    """Parses for all connections. It keeps what clients repeat: headers, and whole
-    requests without a body, such as heartbeats and reads. Of a request with a short
-    body it reuses all else, also its route.
+    """The parser that all connections share.
+
+    It caches what clients repeat: header blocks, and whole requests without a body,
+    such as heartbeats and reads. For a request with a short body, it reuses everything
+    except the body, including the route.
     """
 
     def __init__(self, varying: Iterable[str]) -> None:
-        """``varying``: the headers that cached answers may depend on."""
+        """``varying``: the headers that cached responses may depend on."""
         self._varying = sorted(set(varying))
         self._known: dict[str, Head] = {}
         self._requests: dict[bytes, Sent] = {}
-        # The first request with a body, by all that stands before the body.
+        # Requests with a body, by their request line and headers.
         self._with_body: dict[bytes, Sent] = {}
         self._known_bytes = 0
-        # Returns what ``parse`` would for a chunk that came before, or None.
+        # Returns the cached result of ``parse`` for a chunk seen before, or None.
         self.repeated = self._requests.get
         CACHES.add(self)
 
     def parse(self, data: bytes) -> Sent | None:
-        """Return the first request of a chunk, if its head is whole and plain."""
+        """Return a chunk's first request, if its headers are complete and plain."""
         top, end, body = data.partition(_END_OF_HEAD)
         if not end or len(top) > MAX_HEAD_BYTES:
             return None
@@ -118,7 +122,10 @@ class Parser(Evictable):
         return Sent(line[1], line[2], head, body)
 
     def split(self, data: bytes) -> list[bytes]:
-        """Return a chunk for each request; none unless all are whole and plain."""
+        """Split pipelined requests into chunks.
+
+        Return [] unless all are whole and plain.
+        """
         chunks, at = [], 0
         while at < len(data):
             end = data.find(_END_OF_HEAD, at) + len(_END_OF_HEAD)
@@ -139,12 +146,12 @@ class Parser(Evictable):
         if not (
             len(names) + repeated == text.count("\r\n") <= MAX_HEADERS
             and "host" in names
-            and names.isdisjoint(_DECISIVE)
+            and names.isdisjoint(_NEED_AIOHTTP)
             and not may_be_browser(headers)
             and _LENGTH(length)
             and int(length) < MAX_BODY_BYTES
-            and (connection <= _KEEPS or connection == {"close"})
-            and ("upgrade" not in names or headers["Upgrade"] in _OFFERS)
+            and (connection <= _KEEP_ALIVE_VALUES or connection == {"close"})
+            and ("upgrade" not in names or headers["Upgrade"] in _IGNORED_UPGRADES)
         ):
             return None
         is_forwarded = not names.isdisjoint(_FORWARDED)
@@ -166,7 +173,8 @@ class Parser(Evictable):
             known_as=said or origin,
             members_tag=headers.get(MEMBERS_HEADER),
         )
-        if _TRACING("", text) == text:  # Else further ones could be added to it.
+        # Or a request could exceed MAX_TRACING tracing headers.
+        if _TRACING("", text) == text:
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head
         return head
@@ -181,7 +189,7 @@ class Parser(Evictable):
         return self._known_bytes
 
     def evict(self) -> bool:
-        """Forget all heads and requests: keeping their order would slow each one."""
+        """Clear all caches, because tracking an LRU order would slow every request."""
         self._known.clear()
         self._requests.clear()
         self._with_body.clear()
@@ -190,23 +198,23 @@ class Parser(Evictable):
 
 
 class Borders:
-    """Follows the bytes that aiohttp gets, to know where heads and requests end.
+    """Parses the bytes that aiohttp gets, to find where headers and requests end.
 
-    aiohttp refuses a repetition of a header in ``_FIRST_COUNTS``, and its parser in C
-    has no option for that. So the repetition gets another name here. No byte is added,
+    aiohttp refuses a repeated header from ``_FIRST_WINS``, and its C parser has no
+    option to allow that. So the repeated header is renamed here. No byte is added,
     removed or held back, so the framing cannot change.
     """
 
     def __init__(self) -> None:
-        # It is None after bytes that httptools cannot follow.
+        # None after bytes that httptools cannot parse.
         self._parser: Any = httptools.HttpRequestParser(self)
         self._is_between = True
         self._is_in_head = False
         # True after the first thing that two parsers could understand differently.
         self._is_lost = False
-        # The names of ``_FIRST_COUNTS`` that the present head has had.
+        # The headers from ``_FIRST_WINS`` that the current request has had so far.
         self._seen: set[str] = set()
-        # The last bytes so far, in which a name may have begun.
+        # The end of the previous chunk, in which a header name may have begun.
         self._tail = b""
 
     @property
@@ -242,7 +250,7 @@ class Borders:
             self.stop()
 
     def stop(self) -> None:
-        """Follow no more bytes. This frees the parser, which refers to this object."""
+        """Stop parsing. This frees the parser, which refers to this object."""
         self._parser, self._is_lost, self._is_in_head = None, True, False
 
     def on_message_begin(self) -> None:
@@ -253,12 +261,12 @@ class Borders:
         name = raw_name.decode("latin-1").lower()
         if not self._is_in_head:  # It is a trailer.
             self._is_lost = True
-        elif name in _FIRST_COUNTS:
+        elif name in _FIRST_WINS:
             self._seen.add(name)
         elif name == "transfer-encoding":
             self._is_lost |= value != b"chunked"
         elif name == "upgrad_":
-            self._is_lost |= value.decode("latin-1") not in _OFFERS
+            self._is_lost |= value.decode("latin-1") not in _IGNORED_UPGRADES
 
     def on_headers_complete(self) -> None:
         self._is_in_head = False

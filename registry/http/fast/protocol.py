@@ -1,12 +1,13 @@
-"""One connection. Either the fast path or aiohttp has it, so answers keep their order.
+"""One connection. Either the fast path or aiohttp owns it, so responses stay in order.
 
     a whole plain request for a fast route --> the fast path
     any other chunk --> aiohttp, whose objects are made only now
 
-The fast path takes the connection back with a request of its own that finds aiohttp
-idle. When the replica stops, aiohttp answers all but the requests in progress.
+The fast path takes the connection back when a plain request for a fast route arrives
+while aiohttp is idle. When the replica stops, aiohttp answers all but the requests in
+progress.
 
-A client may stop sending, or close the connection, without waiting for its answers.
+A client may stop sending, or close the connection, without waiting for responses.
 Requests that arrived whole are carried out all the same, and answered if it still
 reads. Only streams and blocking queries end with the input.
 
@@ -17,8 +18,8 @@ these whose field is set:
     ANSWERING       abandon       the fast path works on a request
     STOPPED         is_stopped    the connection takes no further request
     WITH_AIOHTTP    _aiohttp      aiohttp reads and answers
-    AWAITING_BODY   _begun        a head has arrived, and its body may follow at once
-    IDLE                          between requests; cached answers are sent at once
+    AWAITING_BODY   _begun        the headers have arrived; the body may follow at once
+    IDLE                          between requests; cached responses are sent at once
 
 These are all legal transitions. One chunk may cause several.
 
@@ -28,12 +29,12 @@ These are all legal transitions. One chunk may cause several.
     IDLE          -> STOPPED         either side closes
     AWAITING_BODY -> ANSWERING       the next chunk completes the request
     AWAITING_BODY -> IDLE            it does not, or is late; IDLE takes the bytes
-    AWAITING_BODY -> STOPPED         the connection is lost or cut off
-    ANSWERING     -> IDLE            the answer is written
+    AWAITING_BODY -> STOPPED         the connection is lost or aborted
+    ANSWERING     -> IDLE            the response is written
     ANSWERING     -> WATCHING        the handler returns ``Held``
-    ANSWERING     -> STOPPED         the last answer is written, or is given up
+    ANSWERING     -> STOPPED         the last response is written, or is given up
     WATCHING      -> ANSWERING       a change, or the end of the wait
-    WATCHING      -> STOPPED         the input ends, or the connection is cut off
+    WATCHING      -> STOPPED         the input ends, or the connection is aborted
     WITH_AIOHTTP  -> IDLE            a plain request finds aiohttp idle
     WITH_AIOHTTP  -> STOPPED         either side closes
 
@@ -80,7 +81,7 @@ from registry.http.request import ConnectionPeer, Sent
 
 # Reading pauses once this many bytes wait for their turn.
 MAX_HELD_BYTES = 64 * 1024
-# After an answer, aiohttp needs some turns of the loop until it waits for a request.
+# After a response, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
 
 
@@ -98,7 +99,7 @@ class FastProtocol(Connection):
         self._is_busy = False
         # The write buffer is full, so no request is taken until the client reads.
         self._is_paused = False
-        # A stream waits for the end of that pause.
+        # The future on which a stream waits until writing resumes.
         self._resumed: asyncio.Future[None] | None = None
         self._held: deque[bytes] | None = None
         self._held_bytes = 0
@@ -106,13 +107,14 @@ class FastProtocol(Connection):
         self._turns_left = MAX_TURNS
         # The method of the last request that went to its handler.
         self._method = "GET"
-        # The beginning of a request whose body is expected, and the end of that wait.
+        # The bytes of a request whose body is still expected, and the timer for that
+        # wait.
         self._begun: tuple[bytes, asyncio.TimerHandle] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        # When it was opened, and when the last answer was sent, in the loop's time.
+        # When it was opened, and when the last response was sent, in the loop's time.
         self._opened_s = self._loop.time()
         self._answered_s = -inf
-        # The next answer announces that the connection will close.
+        # The next response announces that the connection will close.
         self._is_ending = False
         # When the input ended, if the cluster had no leader then.
         self._left_without_leader_s = -inf
@@ -162,7 +164,7 @@ class FastProtocol(Connection):
                 self._take_unusual(data, sent, may_wait=begun is None)
                 return
         if (tag := sent.head.members_tag) and fast.member_list.news_for(tag):
-            self._pass_on(data)  # Cached bytes would lack the news.
+            self._pass_on(data)  # A cached response would lack the updated member list.
             return
         if sent.method == "GET" and not sent.body:
             now_s = self._loop.time()
@@ -196,16 +198,16 @@ class FastProtocol(Connection):
             self._pass_on(data)
 
     def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
-        """Send the answer to the request in progress, and take what has waited."""
+        """Send the response to the current request, then process the held chunks."""
         self.abandon, transport = None, self.transport
         self._queue.room -= 1 + len(data) // SENT_BYTES
         self._answered_s = self._loop.time()
-        # The end of a stream has no ``data``: its headers have announced no close.
+        # The end of a stream has no ``data``. Its headers did not announce a close.
         is_last = sent.head.closes or (
             self._is_ending and bool(data) and not self._has_more()
         )
         if transport.is_closing():
-            return  # ``connection_lost`` continues.
+            return  # ``connection_lost`` takes over.
         transport.write(encoding.last(data) if is_last else data)
         for piece in more:
             self._queue.room -= len(piece) / SENT_BYTES
@@ -233,7 +235,7 @@ class FastProtocol(Connection):
         has_more = bool(self._held) or sockets.has_unread(self.transport)
         return has_more and not self.is_stopped
 
-    # -- chunks that wait
+    # -- held chunks
 
     def _hold(self, data: bytes) -> None:
         if self.is_stopped:
@@ -246,7 +248,7 @@ class FastProtocol(Connection):
             self.transport.pause_reading()
 
     def _put_back(self, chunks: list[bytes]) -> None:
-        """Take these chunks first, in a later turn."""
+        """Hold chunks at the front of the line, and process them in a later turn."""
         self._held = self._held or deque()
         self._held.extendleft(reversed(chunks))
         self._held_bytes += sum(map(len, chunks))
@@ -254,13 +256,13 @@ class FastProtocol(Connection):
         self._loop.call_soon(self._queue.call, self._release)
 
     def _release(self) -> None:
-        """Take what has arrived meanwhile, until a chunk must wait again."""
+        """Process the held chunks, until one has to wait again."""
         if self.is_stopped or self.abandon is not None:
             return
         self._is_busy = False
         while self._held and not self._is_busy and not self._is_paused:
             if self.transport.is_closing():
-                return  # ``connection_lost`` continues.
+                return  # ``connection_lost`` takes over.
             if self._queue.room > 0:
                 data = self._held.popleft()
                 self._held_bytes -= len(data)
@@ -324,7 +326,10 @@ class FastProtocol(Connection):
             self._pass_on(data)
 
     def _take_back(self, aiohttp: ApiProtocol, data: bytes) -> bool:
-        """Return True if the fast path has the connection now. Else take the chunk."""
+        """Try to take the connection back from aiohttp, and return True on success.
+
+        Otherwise the chunk is passed to aiohttp, or held for a later turn.
+        """
         assert self._borders is not None
         is_free = self._borders.is_at_border and not self._is_ending
         sent = self._fast.parser.parse(data) if is_free else None
@@ -341,7 +346,7 @@ class FastProtocol(Connection):
         self._pass_on(data)
         return False
 
-    # -- ends
+    # -- closing
 
     @property
     def is_answering(self) -> bool:
@@ -376,9 +381,9 @@ class FastProtocol(Connection):
     def end_input(self) -> None:
         if not self.has_input_ended and not self._settings.has_leader():
             self._left_without_leader_s = self._settings.now_s()
-        self._fast.end_in_turn(self._take_end)
+        self._fast.end_in_turn(self._handle_eof)
 
-    def _take_end(self) -> None:
+    def _handle_eof(self) -> None:
         self.has_input_ended = True
         if self.is_watching:
             self.close()
@@ -392,7 +397,7 @@ class FastProtocol(Connection):
                 self._pass_on(self._held.popleft())
             self.is_stopped = self.is_lost = True
             if self._aiohttp.drop_transport():
-                self._fast.end_in_turn(partial(self._take_loss, exc))
+                self._fast.end_in_turn(partial(self._handle_loss, exc))
             else:
                 self._aiohttp.connection_lost(exc)
         elif has_work and not (self.is_stopped or self._is_paused):
@@ -402,10 +407,14 @@ class FastProtocol(Connection):
         else:
             self._give_up()
             self._forget()
-            self._fast.end_in_turn(self._take_loss)
+            self._fast.end_in_turn(self._handle_loss)
 
-    def _take_loss(self, exc: Exception | None = None) -> None:
-        """Until then the queue also keeps TLS's buffers, which are slow to free."""
+    def _handle_loss(self, exc: Exception | None = None) -> None:
+        """Finish a lost connection.
+
+        Until this runs, the queue also keeps the TLS buffers alive, which are slow to
+        free.
+        """
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)
 
@@ -442,7 +451,7 @@ class FastProtocol(Connection):
                 self.close()
 
     def close(self) -> None:
-        """End the connection and its request, once the answers so far are sent."""
+        """End the connection and its request, once the responses so far are sent."""
         self._give_up()
         sockets.close(self.transport)
 

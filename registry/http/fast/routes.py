@@ -1,4 +1,4 @@
-"""Finds the route of a plain request as aiohttp's router does, and counts answers."""
+"""Finds the route of a plain request as aiohttp's router does, and counts responses."""
 
 import re
 from collections import defaultdict
@@ -15,7 +15,11 @@ _Match = Callable[[str], re.Match[str] | None]
 
 
 class FastRoute:
-    """A route, with its answers since the last scrape. Plain numbers count (I3)."""
+    """A route, with counts of its responses since the last scrape.
+
+    The counts are plain numbers, which are cheaper than updating metrics (invariant
+    I3).
+    """
 
     def __init__(self, route: Route, mount: Mount) -> None:
         self.route = route
@@ -23,7 +27,8 @@ class FastRoute:
         self.template = route.operation.partition(" ")[2]
         self.statuses: dict[int, int] = defaultdict(int)
         self.latencies = Latencies()
-        # Cached answers with status 200, and how long the last one took that was timed.
+        # The number of cached 200 responses, and the latency of the last one that was
+        # timed.
         self.hits = 0
         self.hit_s = 0.0
 
@@ -39,11 +44,12 @@ class FastRoute:
 
 
 class Router:
-    """The longest fixed beginning of a path wins, and then the first route."""
+    """Finds a route: the longest fixed path prefix wins, and then the first route."""
 
     def __init__(self, mounts: Iterable[Mount]) -> None:
         self.routes = [FastRoute(r, m) for m in mounts for r in m.routes]
-        # By method and beginning. None: the path has nothing else.
+        # By method and fixed prefix. The match function is None if the path has no
+        # parameters.
         self._index: dict[str, dict[str, list[tuple[_Match | None, FastRoute]]]] = {
             method: {} for method in ("GET", "PUT", "POST", "PATCH", "DELETE")
         }
@@ -57,7 +63,7 @@ class Router:
             self._index[each.route.method].setdefault(fixed, []).append((match, each))
 
     def find(self, method: str, path: str) -> tuple[FastRoute, dict[str, str]] | None:
-        """Return the route of a path, and its parts."""
+        """Return the route of a path, and its path parameters."""
         index = self._index[method]
         if "%" in path:
             path = url_of(path).path_safe

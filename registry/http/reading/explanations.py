@@ -1,7 +1,7 @@
-"""Texts that only explain why an instance ends, fails or is drained.
+"""Cleans the free text that explains why an instance ends, fails or is drained.
 
-Such a text is often a program's raw output, and a refusal would leave a dead instance
-on the list. So whatever it holds is cleaned and cut, with a warning.
+Such a text is often a program's raw output, and refusing the request would leave a dead
+instance listed. So any content is accepted, cleaned and truncated, with a warning.
 """
 
 import json
@@ -23,13 +23,13 @@ _NOT_TEXT = re.compile("[\ud800-\udfff]")
 
 
 class Explained(Reading, gc=False, kw_only=True):
-    """The reading of an object that has an ``explanation``."""
+    """The parsing context for an object that has an ``explanation`` field."""
 
     warn: Warn
 
 
 def explanation(max_length: int) -> Kind[str]:
-    """Return the kind that takes any value. Its context is an ``Explained``."""
+    """Return a field kind that accepts any value. It needs an ``Explained`` context."""
 
     def check(value: object, field: str, reading: Explained) -> str:
         return kept_text(_as_text(value), field, max_length, reading.warn)
@@ -38,7 +38,7 @@ def explanation(max_length: int) -> Kind[str]:
 
 
 def kept_text(sent: str, name: str, max_length: int, warn: Warn) -> str:
-    """Return a text for people as it is stored, with a warning if that differs."""
+    """Return free text as it will be stored, and warn if it had to be changed."""
     kept = remark(sent[:max_length], max_length)
     if len(sent) > max_length:
         warn(f"{name} was cut to {max_length} characters")
@@ -59,7 +59,7 @@ def kept_ends(sent: str, name: str, max_length: int, warn: Warn) -> str:
 def _as_text(value: object) -> str:
     if isinstance(value, str):
         return value
-    if isinstance(value, list):  # Lines, or a field that a form has several times.
+    if isinstance(value, list):  # Lines of text, or a repeated form field.
         return "; ".join(filter(None, map(_as_text, value)))
     return orjson.dumps(value).decode() if value else ""
 
@@ -67,23 +67,23 @@ def _as_text(value: object) -> str:
 def parsed(
     body: bytes, parse: Callable[[bytes], Fields], names: Collection[str], warn: Warn
 ) -> Fields:
-    """Parse a body, even if the texts with these lower-case names are broken.
+    """Parse a body, even if the text fields in ``names`` (lower case) are malformed.
 
-    A shell pastes in raw line breaks, and a cut leaves half a character. For any other
-    mistake it raises the InvalidJson of ``parse``.
+    A shell pastes in raw line breaks, and truncation can leave half a character. For
+    any other mistake, this raises the InvalidJson from ``parse``.
     """
     try:
         return parse(body)
     except InvalidJson as error:
         try:
-            found = parse(_mended(body, names))
+            found = parse(_repaired(body, names))
         except InvalidJson, ValueError, TypeError, RecursionError:
             raise error from None
     warn("a text in the body has raw control characters, or is not valid UTF-8")
     return found
 
 
-def _mended(body: bytes, names: Collection[str]) -> bytes:
+def _repaired(body: bytes, names: Collection[str]) -> bytes:
     def cleaned(pairs: Iterable[tuple[str, object]]) -> Fields:
         found = dict(pairs)
         for name, value in found.items():
@@ -99,7 +99,8 @@ def _mended(body: bytes, names: Collection[str]) -> bytes:
             sent, errors="surrogateescape", max_num_fields=MAX_FORM_FIELDS
         )
         found = cleaned(pairs)
-        # Another field would be changed by a line break, or is a list.
+        # Repair only the text fields. Refuse a line break in another field, and any
+        # list.
         if any("[" in n or (n.lower() not in names and "\n" in v) for n, v in pairs):
             raise ValueError("the form has another mistake")
     else:
@@ -107,7 +108,7 @@ def _mended(body: bytes, names: Collection[str]) -> bytes:
         found = json.loads(
             sent, strict=False, object_pairs_hook=cleaned, parse_constant=int
         )
-    # This fails for what is not text in any other field.
+    # This raises if any other field has invalid Unicode.
     return orjson.dumps(found)
 
 

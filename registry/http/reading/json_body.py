@@ -106,12 +106,12 @@ def decoded(body: bytes) -> str:
     try:
         return text_files.decode(body)
     except ValueError as error:
-        cause = str(error).rpartition(": ")[0]  # Without the advice for files.
+        cause = str(error).rpartition(": ")[0]  # Drop the advice, which is for files.
         raise InvalidJson(f"send the body as UTF-8: {cause}") from error
 
 
 def _form(text: str) -> dict[str, object]:
-    """Return the fields of a form. A name that is there several times gets a list."""
+    """Return the fields of a form. A repeated name gets a list of values."""
     try:
         pairs = parse_qsl(
             text,

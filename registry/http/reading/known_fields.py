@@ -1,4 +1,4 @@
-"""Which fields the names in a JSON object mean, and warnings about the others."""
+"""Maps the names in a JSON object to known fields, and warns about other names."""
 
 from collections.abc import Callable
 
@@ -13,9 +13,10 @@ MAX_SHOWN_CHARS = 64
 
 
 class KnownFields:
-    """The fields of one kind of object, and what other names in it mean.
+    """The fields of one kind of object, with their aliases and misspellings.
 
-    Newer clients send fields that this version does not know, so those are allowed.
+    Newer clients send fields that this version does not know, so unknown fields are
+    allowed.
     """
 
     def __init__(self, table: Table) -> None:
@@ -34,10 +35,10 @@ class KnownFields:
     ) -> Parsed:
         """Parse an object with its fields under their documented names.
 
-        ``path`` stands before the names in errors and warnings.
+        ``path`` is prefixed to the names in errors and warnings.
         """
         if sent.keys() <= self._known:
-            return parse(sent)  # Nearly always.
+            return parse(sent)  # The common case.
         fields, respelled = self.renamed(sent, warn, path)
         return parse_leniently(fields, respelled, parse, warn, path)
 
@@ -78,10 +79,10 @@ def parse_leniently[Parsed](
     warn: Warn,
     path: str = "",
 ) -> Parsed:
-    """Parse without the wrong values among the respelled fields, and warn of them.
+    """Parse, but drop respelled fields that have invalid values, with a warning.
 
-    ``respelled`` maps documented names to those that were sent. Earlier versions
-    ignored those, so a wrong value is no reason to refuse what they accepted.
+    ``respelled`` maps documented names to the names that were sent. Earlier versions
+    ignored such fields, so an invalid value must not fail a request that they accepted.
     """
     while True:
         try:

@@ -1,8 +1,8 @@
 """Bounds the memory of large bodies, however many clients send them at once.
 
 A body counts with its announced length, from before it is read until its request ends.
-So a body that was admitted is never refused halfway. A refused one is read and thrown
-away by aiohttp, which lets its client read the answer.
+So a body that was admitted is never refused halfway. aiohttp reads and discards a
+refused body, so that its client can read the response.
 """
 
 import asyncio
@@ -18,23 +18,24 @@ MAX_HELD_BYTES = 32 * 1024 * 1024
 
 
 class LargeBodies:
-    """Bodies of the ordinary size do not count, and are never refused here."""
+    """Admits large bodies. Those up to MAX_BODY_BYTES are never counted or refused."""
 
     def __init__(self) -> None:
-        # By the task of their request.
+        # The sizes of the bodies, by the task of their request.
         self._held: Holdings[object] = Holdings()
-        # The application sets it.
+        # Set by ``create_app``.
         self.user_of: Callable[[web.Request], str] = lambda _: ""
 
     @property
     def held_bytes(self) -> int:
-        """The size of the bodies that count now."""
+        """The total size of the large bodies that are currently admitted."""
         return self._held.used
 
     async def read(self, request: web.Request, max_bytes: int, too_large: str) -> bytes:
-        """Read a body. Raises BodyTooLarge with the text given, or Overloaded.
+        """Read a body. Raises BodyTooLarge with the text ``too_large``, or Overloaded.
 
-        Unlike aiohttp's method, it leaves no copy for as long as the connection idles.
+        Unlike aiohttp's ``read``, this keeps no copy alive while the connection is
+        idle.
         """
         announced_bytes = request.content_length or 0
         if announced_bytes > max_bytes:

@@ -1,6 +1,7 @@
 """Reads the body of a request, and finds out which service the request is about.
 
-The content type does not matter, since clients of the earlier registry send any.
+The content type does not matter, since clients of the earlier registry send arbitrary
+ones.
 """
 
 import asyncio
@@ -19,7 +20,8 @@ from registry.wire.fields import STRING, Field
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
-# The name, service_id and host of a request whose body has other words for them.
+# The name, service_id and host of a request, set by handlers whose protocol has other
+# field names for them.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
 # Only the spellings of these fields matter here. Reports call the name ``service``.
@@ -68,7 +70,7 @@ def subject_of(request: Request) -> dict[str, str]:
     body = b"" if is_whole else request.get(BODY, b"")
     subject = {**claimed(body), **request.match_info, **known}
     if "lock" in request.match_info:
-        subject.pop("id", None)  # The id of a contender is never shown.
+        subject.pop("id", None)  # Never show a lock contender's id.
         if service := elected_service(subject["lock"]):
             subject["name"] = service
     return subject

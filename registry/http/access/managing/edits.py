@@ -1,6 +1,7 @@
-"""Computes the new entries of one name for each kind of request. Pure.
+"""Computes the new entries of one token name for each kind of request. No I/O.
 
-A repeated request finds its secret among the entries, and leaves them as they are.
+The edits are idempotent: a repeated request finds its secret among the entries, and
+changes nothing.
 """
 
 from collections.abc import Container, Mapping, Sequence
@@ -16,9 +17,9 @@ from registry.support.wording.redaction import redact
 
 # All entries of a name must fit into one command.
 MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
-# A rotation needs room for an entry twice.
+# During a rotation the entry exists twice, and both copies must fit.
 MAX_ENTRY_BYTES = 50_000
-# An entry without its rights, which a tombstone keeps.
+# The size limit of an entry without its permissions, which is what a tombstone keeps.
 MAX_IDENTITY_BYTES = 1_000
 _IDENTIFYING = (
     "name", "sha256", "certificate", "service_account", "subject", "group", "issuer",
@@ -56,12 +57,12 @@ def require_room(tokens: Entries) -> None:
 
 
 def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
-    """Begin a lifetime now; 0: without an end."""
+    """Start a new lifetime now. A ``life_ms`` of 0 means that it never expires."""
     return replace(token, life_ms=life_ms, expires_ms=life_ms and now_ms + life_ms)
 
 
 def created(present: Entries, new: StoredToken) -> Entries:
-    """Raises TokenConflict if the name has other entries."""
+    """Return the entries after a create. Raises TokenConflict if the name is taken."""
     for one in present:
         has_ended = one.replaced_ms or one.has_expired(new.created_ms)
         if has_ended or (one.entry, one.life_ms) != (new.entry, new.life_ms):
@@ -75,7 +76,7 @@ def created(present: Entries, new: StoredToken) -> Entries:
 def changed(
     token: StoredToken, rights: Mapping[str, object], life_ms: int | None, now_ms: int
 ) -> StoredToken:
-    """Replace these rights. A replaced secret can only end earlier than before."""
+    """Replace these permissions. A rotated-out secret's life can only be shortened."""
     token = replace(token, entry=replace(token.entry, **rights))
     if life_ms is not None and not token.replaced_ms:
         return with_lifetime(token, life_ms, now_ms)
@@ -83,7 +84,10 @@ def changed(
 
 
 def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
-    """Return the entry with this id, or all if they have the same rights."""
+    """Return the entry with this id. Without an id, return all if they agree.
+
+    They agree if they have the same permissions; otherwise this raises TokenConflict.
+    """
     found = [one for one in present if entry_id in ("", one.entry.id)]
     if not found:
         raise UnknownTokenName(
@@ -106,9 +110,9 @@ def rotated(
     life_ms: int | None,
     entry_id: str,
 ) -> Entries:
-    """Give ``new`` the rights and the lifetime of the secrets that it replaces.
+    """Give ``new`` the permissions and the lifetime of the secrets that it replaces.
 
-    The overlap also bounds the secrets that earlier rotations have replaced.
+    Secrets that earlier rotations replaced also expire by the end of the overlap.
     """
     now_ms, sha256 = new.created_ms, new.entry.sha256
     current = [one for one in present if one.entry.sha256 and not one.replaced_ms]

@@ -1,10 +1,10 @@
 """Creates, changes and removes the cluster's tokens.
 
-    are all files ready? -> barrier -> judge the author -> compare and set -> confirm
-                                          ^-- another write was first --/
+    are all files ready? -> barrier -> authorize -> compare and set -> confirm
+                                           ^-- on a conflict --/
 
-A removal, and a rotation without an overlap, end a leak. So they do not depend on what
-the files hold.
+A removal, and a rotation without an overlap, are how a leaked secret is revoked. So
+they work whatever the members' tokens files contain.
 """
 
 import asyncio
@@ -53,21 +53,24 @@ from registry.wire.versions import feature_is_off
 
 MAX_TRIES = 5
 MAX_AUTHOR_CHARS = 200
-# The names that an import or a clean-up writes at the same time.
+# How many names an import or a cleanup writes concurrently.
 AT_ONCE = 100
 
 
 class Author(NamedTuple):
     """The administrator who sends a request."""
 
-    # Returns the name, or raises if the client is no administrator any more.
+    # Returns the client's name, or raises if it is no longer an administrator.
     judge: Callable[[], str]
-    # The time limit of each step that needs the log.
+    # The timeout of each step that needs the Raft log.
     within_s: float
 
 
 class TokenManager:
-    """Each replica needs one, as it also answers the other members."""
+    """Manages the cluster's tokens.
+
+    Every replica needs a manager, because it also answers the other members' queries.
+    """
 
     def __init__(
         self,
@@ -144,7 +147,10 @@ class TokenManager:
     async def remove(
         self, by: Author, name: str, *, keep_newest: bool = False, entry_id: str = ""
     ) -> TokenWritten:
-        """A repeated call checks the members again. Raises UnknownTokenName."""
+        """Remove entries of a name. Raises UnknownTokenName.
+
+        Repeating the call checks again whether all members have applied the removal.
+        """
 
         def edit(present: Entries) -> Entries:
             if entry_id:
@@ -166,7 +172,10 @@ class TokenManager:
     async def import_entries(
         self, by: Author, entries: Sequence[TokenEntry]
     ) -> TokensImported:
-        """Copy entries of a file. Those of one name must come in one call."""
+        """Import entries of a tokens file.
+
+        All entries of a name must be in one call.
+        """
         await self._begin(by)
         if entries:
             await self._allow_unmarked(by)
@@ -247,9 +256,9 @@ class TokenManager:
             )
 
     async def _allow_unmarked(self, by: Author) -> None:
-        """Announce entries without ``CLUSTER_PREFIX`` to all members, once.
+        """Tell all members, once, that tokens without ``CLUSTER_PREFIX`` may exist.
 
-        Otherwise a member that is behind would refuse their clients as unknown.
+        Otherwise a member that is behind would refuse those tokens as unknown.
         """
         if UNMARKED_ALLOWED in self._store.marks:
             return
@@ -332,7 +341,7 @@ class TokenManager:
         return TokenWritten(tokens=rows, removed=removed, **confirmed)
 
     async def _confirm(self, concerned: Concerned | None = None) -> dict[str, Any]:
-        """Return the fields of ``TokensConfirmed``, for all that is applied here."""
+        """Ask all members to confirm our index. Return ``TokensConfirmed``'s fields."""
         index = self._context.catalog.index
         answers = (await self.survey.confirmations(index, concerned)).items()
         return {

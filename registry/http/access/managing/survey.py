@@ -26,14 +26,15 @@ _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
 
 
 class Concerned(Struct, frozen=True):
-    """The present and former clients of a name that a write was meant for."""
+    """Selects the current and removed entries of a name that a write concerns."""
 
     name: str
     # If set, only the entry with this id.
     entry_id: str = ""
     # If set, only the secrets that have none of these ids.
     secrets_except: tuple[str, ...] | None = None
-    # Entries may share an account. That needs a warning only after a removal.
+    # Several entries may match one account. That deserves a warning only after a
+    # removal.
     is_removal: bool = False
 
     def has(self, entry: TokenEntry) -> bool:
@@ -45,17 +46,17 @@ class Concerned(Struct, frozen=True):
 
 
 class Confirmation(Struct):
-    """One member's answer."""
+    """One member's reply to a request for confirmation."""
 
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The names under which its file admits the clients concerned.
+    # The names under which the member's tokens file admits the clients concerned.
     names: list[str]
 
 
 class TokenPageQuery(Struct, frozen=True):
-    """One page of the list."""
+    """A query for one page of the token list."""
 
     limit: int
     name: str = ""
@@ -70,7 +71,7 @@ class _Page(Struct):
 
 
 class TokenSurvey:
-    """Asks the members, and answers them. No digest leaves a member."""
+    """Queries all members, and answers their queries. Digests are never sent."""
 
     def __init__(
         self,
@@ -88,7 +89,7 @@ class TokenSurvey:
     async def confirmations(
         self, index: int = 0, concerned: Concerned | None = None
     ) -> dict[str, Confirmation | None]:
-        """Return each member's answer once it has applied ``index``, or given up."""
+        """Return each member's reply, sent once it applies ``index`` or times out."""
         return await self._ask(_CONFIRM, (index, concerned), Confirmation)
 
     async def admitting_in_cluster(self, removed: Concerned) -> list[str]:
@@ -99,12 +100,16 @@ class TokenSurvey:
         return sorted(names)[:MAX_NAMES]
 
     async def page(self, wanted: TokenPageQuery) -> TokenList:
-        """Merge a page of the cluster and one of each file, up to the earliest end."""
+        """Return one page of the cluster's tokens, merged with the members' files.
+
+        Each source returns its own page. The merged page ends where the earliest of
+        them ends.
+        """
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
         store = self._context.catalog.tokens
         own = await self._page(wanted, list(store.by_identity.values()))
-        # Members may have the same entry with different rights.
+        # Members may have the same entry with different permissions.
         members: defaultdict[bytes, list[str]] = defaultdict(list)
         for member, page in files.items():
             for encoded in dict.fromkeys(map(encode, page.rows)):
@@ -180,7 +185,10 @@ class TokenSurvey:
     async def _covering(
         self, entries: list[TokenEntry], grants_of: GrantsOfAccount
     ) -> set[str]:
-        """Return the names whose patterns match a whole pattern of these entries."""
+        """Return the names of the tokens that also match these entries' accounts.
+
+        A token counts only if its pattern covers a whole pattern of an entry.
+        """
         names: set[str] = set()
         async for entry in self._lane.paced(entries):
             issuers = [entry.issuer or KUBERNETES]
