@@ -1,4 +1,4 @@
-"""Notes the senders of questions as the callers of services."""
+"""Records the senders of DNS queries as the callers of services."""
 
 from collections.abc import Callable
 
@@ -6,11 +6,12 @@ from registry.protocols.dns.listings import TYPES
 from registry.protocols.dns.zone import Lack, Zone
 from registry.routing.callers.lookups import DNS, Lookups, with_tags
 
-# All protocols share the room for look-ups. A flood of invented names gets a tenth.
+# All protocols share one table of lookups. A flood of nonexistent names may fill only a
+# tenth of it.
 MAX_UNKNOWN_PER_S = 1_000
 
-# The name, the type of the question, the client, and the kind of answer. So a client
-# is noted again when it begins to get nothing.
+# The name, the query type, the client, and the kind of answer. The kind is included so
+# that a client is recorded again when it starts to get empty answers.
 Asked = tuple[bytes, int, str, type]
 
 
@@ -21,15 +22,15 @@ class CallerNotes:
         self._zone = zone
         self._lookups = lookups
         self._now_s = now_s
-        # What needs no further note in this round.
+        # The queries that were already recorded in this round of ``Lookups``.
         self.noted: set[Asked] = set()
         self._second = 0
         self._unknown = 0
 
     def note(self, asked: Asked) -> None:
-        """Note a question that is not in ``noted``.
+        """Record a query that is not in ``noted``.
 
-        The callers of present and vanished services are noted in a flood, too.
+        Queries for existing and vanished services are recorded even during a flood.
         """
         zone, (name, kind, client, answer) = self._zone, asked
         if kind not in TYPES:

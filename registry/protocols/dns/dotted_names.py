@@ -1,15 +1,15 @@
-"""Tells which names only exist because there are names below them (RFC 8020)."""
+"""Finds empty non-terminals: names that exist only as parents of others (RFC 8020)."""
 
 from bisect import bisect_left
 
 
 class DottedNames:
     def __init__(self) -> None:
-        # Written backwards, and sorted.
+        # The names, each reversed, in sorted order.
         self._names: list[str] = []
 
     def is_parent(self, name: str) -> bool:
-        """True if a name ends in a dot and this name."""
+        """True if some stored name is a subdomain of ``name``."""
         ending = f".{name}"[::-1]
         at = bisect_left(self._names, ending)
         return at < len(self._names) and self._names[at].startswith(ending)

@@ -44,7 +44,7 @@ class DnsFrontend(Frontend):
 
 
 def _server_for(context: Context) -> DnsServer:
-    # Only now: dnspython would add a tenth of a second to each start without DNS.
+    # Imported late: dnspython would add a tenth of a second to each start without DNS.
     from registry.protocols.dns.server import DnsServer
 
     server = DnsServer(context)

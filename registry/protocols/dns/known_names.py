@@ -1,21 +1,21 @@
-"""Keeps what a name means until a service or node changes that it could mean."""
+"""Caches what a DNS name refers to, until a relevant service or node changes."""
 
 from sys import getsizeof
 
 from registry.limits.budgets.cache import Cache
 
 MAX_NAMES_BYTES = 32 * 1024**2
-# What an entry takes beside its texts, and what each of its sources adds.
+# The memory overhead of an entry without its strings, and of each of its sources.
 _ENTRY_BYTES = 450
 _SOURCE_BYTES = 280
 
 
 class KnownNames[T]:
-    """The meanings of names as they stand in a packet.
+    """Maps names in wire format to their meanings.
 
-    The *sources* of a meaning are the services and nodes that were looked for to find
-    it, in lower case, whether they exist or not: ``blue.web`` is a tag of ``web`` only
-    until a service has that whole name.
+    The *sources* of a meaning are the names (in lower case) of the services and nodes
+    that were looked up to find it, whether they exist or not. For example, ``blue.web``
+    means the tag ``blue`` of ``web`` only until a service named ``blue.web`` appears.
     """
 
     def __init__(self) -> None:
@@ -31,9 +31,9 @@ class KnownNames[T]:
         return self._meanings.size
 
     def put(self, name: bytes, meaning: T, sources: set[str]) -> None:
-        """Keep the meaning of a name that is not kept yet."""
+        """Cache the meaning of a name that is not cached yet."""
         self._sources[name] = tuple(sources)
-        # The meaning has parts of the name as texts of its own.
+        # Doubled, because the meaning holds its own copies of parts of the name.
         size_bytes = 2 * getsizeof(name)
         for source in sources:
             self._dependents.setdefault(source, set()).add(name)

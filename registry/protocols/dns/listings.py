@@ -17,14 +17,14 @@ from registry.state.catalog.views import Catalog
 
 MAX_RECORDS_BYTES = 64 * 1024**2
 MAX_TAGS_BYTES = 16 * 1024**2
-# What a cached value takes beside its own size, with a long name as its key.
+# The memory overhead of a cache entry, assuming a long name as its key.
 _ENTRY_BYTES = 1_024
 # More instances do not fit into any message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
-# The names and addresses that are followed from one host in our own zone.
+# The most names and addresses that are followed to resolve a host in our own zone.
 MAX_FOLLOWED = 64
 
-# The lengths of the addresses that a type of question asks for.
+# By query type, the lengths of the addresses that it asks for.
 _ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
 TYPES = frozenset((*_ADDRESS_BYTES, SRV))
 
@@ -38,9 +38,9 @@ class NamedInstances(NamedTuple):
     """The listed instances that a name stands for."""
 
     names: Names
-    # Empty: all instances.
+    # If empty, all instances match.
     tag: str = ""
-    # What an instance must not be barred from: see ``name_claims``.
+    # Instances that are blocked from this claim are left out; see ``name_claims``.
     claim: str = SPELLING
 
 
@@ -48,7 +48,7 @@ class NamedInstances(NamedTuple):
 class ServiceRecords:
     """The records of one type that a service or a node has."""
 
-    # None: there is no record of this type.
+    # None if there is no record of this type.
     records: RecordSet | None
     # True if no instance has an address, but a name server may still give one. An
     # address of either family counts: nginx and musl ask for both, and drop the answer
@@ -56,12 +56,12 @@ class ServiceRecords:
     is_unknown: bool
     # The hosts of the instances, up to ``MAX_FOLLOWED``.
     hosts: Hosts = ()
-    # The hosts that are names, and the addresses that they had at this version of
-    # ``HostAddresses``.
+    # The hosts that are names rather than IP addresses, and what they resolved to at
+    # version ``hosts_version`` of ``HostAddresses``.
     named: Hosts = ()
     resolved: tuple[Addresses | None, ...] = ()
     hosts_version: int = 0
-    # The ``_index_of`` the services at the time of rendering.
+    # The result of ``_index_of`` for the services when the records were rendered.
     index: int = 0
 
     @property
@@ -71,7 +71,7 @@ class ServiceRecords:
 
 
 _NO_RECORDS = ServiceRecords(None, is_unknown=False)
-# The instances, or the hosts of a node, and the type of the records.
+# A cache key: the instances (or the hosts of a node), and the record type.
 _Key = tuple[NamedInstances | Hosts, int]
 
 
@@ -87,7 +87,8 @@ class Listings:
         self._listings: Cache[_Key, ServiceRecords] = Cache(
             MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES
         )
-        # Each value is valid while its services have the index that stands beside it.
+        # Each value is (index, tags). It is valid while ``_index_of`` returns that
+        # index.
         self._tags: Cache[Names, tuple[int, frozenset[str]]] = Cache(
             MAX_TAGS_BYTES, overhead=_ENTRY_BYTES
         )
@@ -103,7 +104,7 @@ class Listings:
         self._tags.clear()
 
     def of(self, instances: NamedInstances, kind: int) -> ServiceRecords:
-        """Return the records of one of ``TYPES``. Barred instances are left out."""
+        """Return the records of one of ``TYPES``. Blocked instances are left out."""
         found = self._listings.get((instances, kind))
         if (
             found is None
@@ -116,7 +117,7 @@ class Listings:
         return found
 
     def hosts(self, instances: NamedInstances) -> Hosts:
-        """Return the hosts of listed instances, which need not be resolved."""
+        """Return the hosts of the listed instances, whether resolved yet or not."""
         found = self._listings.get((instances, A))
         if found is not None and found.index == self._index_of(instances.names):
             return found.hosts
@@ -127,8 +128,8 @@ class Listings:
         if kind not in _ADDRESS_BYTES:
             return _NO_RECORDS
         cached = self._listings.get((hosts, kind))
-        # Not by ``HostAddresses.version``: a node may have left and come back, and the
-        # addresses of its host were forgotten meanwhile.
+        # Do not rely on ``HostAddresses.version`` here: a node may have left and come
+        # back, and its host's addresses were dropped meanwhile.
         if cached is not None and self._resolve(cached.named) == cached.resolved:
             return cached
         every = self._resolve(hosts)
@@ -175,7 +176,7 @@ class Listings:
     def _chosen(
         self, names: Names, tag: str, claim: str, kind: int
     ) -> list[Registration]:
-        """Return the instances to answer with. If there are too many, a random run."""
+        """Return the instances to answer with: a random range if there are too many."""
 
         def is_wanted(instance: Instance) -> bool:
             registration = instance.registration
@@ -191,8 +192,9 @@ class Listings:
         if len(listed) > MAX_INSTANCES:
             first = randrange(len(listed))
             listed = listed[first:] + listed[:first]
-        # Weight 0 is the reserve, as for picks. Clients would not leave it alone: A
-        # records have no weight, and RFC 2782 gives a small share to 0.
+        # Instances with weight 0 are a reserve, as for picks. They are left out while
+        # there are others, because clients would call them: A records have no weight,
+        # and RFC 2782 gives weight 0 a small share.
         weighted: list[Registration] = []
         reserve: list[Registration] = []
         for instance in filter(is_wanted, listed):
@@ -240,7 +242,8 @@ class Listings:
     ) -> RecordSet | None:
         weights: dict[tuple[bytes, int], float] = {}
         for registration, addresses in found:
-            # A host with both families is one instance, and must not count twice.
+            # A host with IPv4 and IPv6 addresses is one instance, and must not count
+            # twice.
             usable = [a for a in addresses if len(a) == 4] or addresses
             for address in usable:
                 target = (address, registration.port)
@@ -253,5 +256,5 @@ class Listings:
 
 @lru_cache(1_024)
 def _in_lower_case(tags: tuple[str, ...]) -> frozenset[str]:
-    # As in questions: DNS knows the case of ASCII letters only.
+    # Fold the case as for query names: DNS folds only ASCII letters.
     return frozenset(tag.encode().lower().decode() for tag in tags)

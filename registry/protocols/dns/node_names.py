@@ -34,50 +34,52 @@ _PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
 
 
 class Rank(IntEnum):
-    """The description with the lowest rank counts, as in ``catalog/nodes``.
+    """Of several descriptions of a node, the lowest rank wins, as in Consul's API.
 
-    So a token for some services cannot move a node of a token for all services.
+    So a token for some services cannot change the address of a node that was registered
+    with a token for all services.
     """
 
     RECORD_FOR_ALL = 0
     RECORD_FOR_SOME = 1
     INSTANCE = 2
-    # It holds only checks or a maintenance, or has no address.
+    # A machine's record that holds only checks or a maintenance, or has no address.
     OTHER_RECORD = 3
     REPLICA = 4
 
 
 class Node(NamedTuple):
     rank: Rank
-    # As ``dns_name`` returns it.
+    # Normalized by ``dns_name``.
     name: str
     # IP addresses or host names.
     hosts: tuple[str, ...]
-    # `@west` for a node of the west; empty for ours.
+    # `@west` for a node of the datacenter west. Empty for a local node.
     link: str = ""
 
 
 def dns_name(host: str) -> str:
-    """Return a host or the name of a node as it stands in a question."""
+    """Normalize a host or node name to the form that it has in a query."""
     return host_value(host).removesuffix(".")
 
 
 class NodeNames:
-    """Knows all nodes while ``scan.is_done``."""
+    """An index of all nodes. It is complete while ``scan.is_done``."""
 
     def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
         self._catalog = catalog
         self._hosts = hosts
-        # A text is the host of an instance that says no more about its node.
+        # The value is just the host if the instance says nothing else about its node.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
         # By name and link.
         self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
-        # A node of the west is `NAME@west` here.
+        # A node of the datacenter west is stored as `NAME@west`.
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
-        # Each callback gets the name of a node that may have come, moved or gone.
+        # Each callback gets the name of a node that may have been added, changed or
+        # removed.
         self.on_change: list[Callable[[str], None]] = []
 
     def hosts_of(self, name: str, link: str = "") -> tuple[str, ...]:
@@ -89,15 +91,16 @@ class NodeNames:
         return min(nodes).hosts if nodes else ()
 
     def restored(self) -> None:
-        """Follow a new catalog."""
+        """Rebuild the index after the catalog was replaced by a snapshot."""
         catalog = self._catalog
         records = [instance_key(r.registration) for r in catalog.machines.find()]
-        # The scan begins at the end, so hosts that stay keep their addresses.
+        # The scan works backwards, so new keys are added before old ones are removed.
+        # Hosts that remain thus keep their addresses.
         own = catalog.instances.own_keys()
         self.scan.begin([*self._by_key, *own, *catalog.remote_keys(), *records])
 
     def follow(self, key: InstanceKey) -> None:
-        """Note that an instance or a record may have come, changed or gone."""
+        """Update the index for an instance or machine record that may have changed."""
         catalog = self._catalog
         found = catalog.instance_or_machine(key)
         node = None if found is None else self._node_at(key, found.registration)
@@ -117,7 +120,7 @@ class NodeNames:
     ) -> Node | str | None:
         if not (datacenter := registration.datacenter):
             return _node_of(registration)
-        if not is_remote(key[0]):  # A stand-in is on no node of ours.
+        if not is_remote(key[0]):  # A stand-in does not run on a local node.
             return None
         name, address = _name_and_address(registration)
         host = self._hosts.name_of(address, datacenter)
@@ -135,7 +138,7 @@ class NodeNames:
             self.count(node, -1 if node in former else 1)
 
     def count(self, node: Node | str, change: int) -> None:
-        """Add a description of a node (1), or take it back (-1)."""
+        """Add (``change`` is 1) or remove (-1) one description of a node."""
         if isinstance(node, str):
             name, link = node, ""
             _add(self._plain, name, change)

@@ -1,10 +1,11 @@
 """Resolves the hosts that are names in our own zone, such as ``db1.node.consul``.
 
 The machine's resolver either does not know the zone, or forwards to us. So such a host
-is resolved from the catalog, and again whenever a name on its way changes. The result
-goes to ``HostAddresses``, where DNS, xDS and ``why`` find it like any other.
+is resolved from the catalog, and again whenever a name in its resolution chain changes.
+The result goes to ``HostAddresses``, where DNS, xDS and ``why`` find it like any other
+host's addresses.
 
-A look-up follows the whole chain itself, and never uses the result of another one.
+A lookup follows the whole chain itself, and never uses the result of another one.
 Otherwise two names that point at each other would keep a former address alive.
 """
 
@@ -25,7 +26,7 @@ _POLL_S = 0.05
 
 
 class OwnHosts:
-    """The ``OwnZone`` of ``HostAddresses``."""
+    """Implements the ``OwnZone`` interface that ``HostAddresses`` uses."""
 
     def __init__(
         self,
@@ -40,8 +41,9 @@ class OwnHosts:
         self._lane = pacer.lane("host addresses")
         self._due: OrderedDict[str, None] = OrderedDict()
         self._has_due = asyncio.Event()
-        # The labels of all names on the way of each host, and the reverse. Labels, as
-        # it depends on the catalog which part of a name is the service.
+        # For each host, the labels of all names in its resolution chain, and the
+        # reverse index. It holds labels, not services, because the catalog decides
+        # which part of a name is the service.
         self._labels: dict[str, tuple[str, ...]] = {}
         self._dependents: dict[str, set[str]] = {}
 
@@ -61,7 +63,7 @@ class OwnHosts:
                 self._dependents.pop(label, None)
 
     def changed(self, name: str) -> None:
-        """Resolve the hosts again that may lead to this service, node or host."""
+        """Resolve again the hosts that may depend on this service, node or host."""
         if self._dependents:
             for host in self._dependents.pop(_labels_of(name)[0], ()):
                 self.look_up(host)
@@ -88,7 +90,7 @@ class OwnHosts:
         found: set[bytes] = set()
         # Hosts outside the zone whose name server has not answered.
         unknown: list[str] = []
-        for name in way:  # It grows meanwhile.
+        for name in way:  # The list grows during the loop.
             if (labels := self._zone.own_labels(name)) is not None:
                 hosts = self._zone.hosts_at(labels, datacenter_of(name))
                 way += [each for each in hosts if each not in way]
@@ -109,7 +111,7 @@ class OwnHosts:
         self.forget(host)
         labels: set[str] = set()
         for name in names:
-            # Not the labels that all hosts share: a service may be called `node`.
+            # Skip the labels that all hosts share, as a service may be called `node`.
             own = self._zone.own_labels(name)
             labels.update(_labels_of(name if own is None else ".".join(own[:-1])))
         self._labels[host] = tuple(labels)

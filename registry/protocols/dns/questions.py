@@ -19,15 +19,15 @@ import dns.rdataclass
 import dns.rdatatype
 
 HEADER_BYTES = 12
-# Also what our EDNS record says that we take.
+# Our EDNS record also advertises this size.
 MAX_QUESTION_BYTES = 1_232
-# RFC 1035: what every client takes over UDP.
+# RFC 1035: the size that every client accepts over UDP.
 LEAST_UDP_BYTES = 512
-# HAProxy asks for this much, and does not turn to TCP.
+# HAProxy asks for this much, and does not fall back to TCP.
 MAX_UDP_BYTES = 8_192
-# Clients differ little in how they ask, so a few dozen forms are usual.
+# The size of the cache of ``Form``s. Clients differ little, so a few dozen are usual.
 MAX_FORMS = 1_024
-# Behind the labels of a name: the root, the type and the class.
+# The bytes after the labels of a name: the root, the type and the class.
 TAIL_BYTES = 5
 
 _MAX_LABEL_BYTES = 63
@@ -35,16 +35,17 @@ _MAX_LABEL_BYTES = 63
 _LAST_ROOT = HEADER_BYTES + 254
 # Flags, the four counts of the header, type and class.
 _FORM = struct.Struct("!H8sHH")
-# Behind the id: the flags and the four counts.
+# The header after the id: the flags and the four counts.
 _HEADER = struct.Struct("!2x5H")
-# Behind the name of a question: its type and class.
+# The fields after the name in a question: its type and class.
 _QUESTION = struct.Struct("!HH")
-# Behind the name of a record: its type, and the length of its data.
+# The fields after the name in a record: its type, and the length of its data.
 _RECORD = struct.Struct("!H6xH")
 _PLAIN = b"\0\1\0\0\0\0\0\0"
 _WITH_EDNS = b"\0\1\0\0\0\0\0\1"
-# An EDNS record: the root name and the type OPT, the size that its sender takes, the
-# upper bits of the rcode, the version, flags, and the length of the options behind it.
+# An EDNS record: the root name and the type OPT, the UDP size that its sender accepts,
+# the upper bits of the rcode, the version, flags, and the length of the options that
+# follow.
 _EDNS = struct.Struct("!3sHBBHH")
 _EDNS_BEGINS = b"\0\0\x29"
 _UP_TO_OPTIONS_BYTES = TAIL_BYTES + _EDNS.size
@@ -60,24 +61,24 @@ _CLASSES = (dns.rdataclass.IN, dns.rdataclass.ANY)
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """All of a question but its name: the type, and how the client wants its answer."""
+    """A query without its name: the type, and how the client wants the answer."""
 
     type: int
-    # What the packet must have behind the labels of its name.
+    # The number of bytes that must follow the labels of the name.
     rest_bytes: int
     # The flags for the answer's header.
     flags: int
     # The EDNS record of the answer; empty for a client without EDNS.
     edns: bytes
     udp_bytes: int
-    # The rcode if it is not answered, whatever the name; else 0.
+    # The rcode if the query is refused regardless of its name, or else 0.
     refusal: int
 
 
 def read(packet: bytes) -> tuple[bytes, Form] | None:
     """Return the name and the form; None unless the packet is a plain question.
 
-    The name stands as in the packet, but in lower case and without the root.
+    The name is in wire format, but in lower case and without the root.
     """
     size = len(packet)
     if not HEADER_BYTES < size <= MAX_QUESTION_BYTES:
@@ -90,14 +91,16 @@ def read(packet: bytes) -> tuple[bytes, Form] | None:
     form = _form(packet[2:HEADER_BYTES] + packet[at + 1 : at + _UP_TO_OPTIONS_BYTES])
     if form is None or at + form.rest_bytes != size or at > _LAST_ROOT:
         return None
-    # No length of a label is the code of a capital letter.
+    # `lower` cannot corrupt the length bytes: they are below 64, and so not capital
+    # letters.
     return packet[HEADER_BYTES:at].lower(), form
 
 
 def is_request(packet: bytes) -> bool:
-    """False for an answer, and for text, which would claim hundreds of questions.
+    """False for a DNS response, and for text, which parses as hundreds of questions.
 
-    Their sender may be a server whose address was forged, and would answer us forever.
+    Do not reply to those: the sender's address may be forged, and a server at that
+    address could keep replying to us forever.
     """
     if len(packet) < HEADER_BYTES:
         return False
@@ -106,7 +109,7 @@ def is_request(packet: bytes) -> bool:
 
 
 def read_refused(packet: bytes) -> tuple[bytes, Form]:
-    """Read as much as possible of a request that is no plain question.
+    """Read as much as possible of a request that is not a plain question.
 
     Return its header, with the question if it has exactly one valid one, and its form.
     """

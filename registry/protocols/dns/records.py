@@ -1,4 +1,4 @@
-"""Records as bytes, and sets of them that rotate."""
+"""Encodes DNS records, and rotates sets of them (round robin)."""
 
 import io
 import struct
@@ -29,9 +29,10 @@ MAX_WEIGHT = 65_535
 _HAPROXY_STEP = 256
 
 _IN = int(dns.rdataclass.IN)
-# A pointer to the name in the question. So the owner has the client's letter case.
+# A compression pointer to the name in the question, so the record's name keeps the
+# client's letter case.
 _ASKED_NAME = b"\xc0\x0c"
-# Behind the owner: type, class, TTL, and the length of the data.
+# The fields after a record's name: type, class, TTL, and the length of the data.
 _RECORD_HEAD = struct.Struct("!HHIH")
 # Priority, weight and port.
 _SRV_HEAD = struct.Struct("!HHH")
@@ -39,14 +40,14 @@ _PRIORITY = 1
 
 
 class Ring:
-    """Records in a circle: a message takes as many as fit, from any of them on."""
+    """A circular list of records. A message takes as many as fit, from any start."""
 
     __slots__ = ("_bytes", "_starts", "count")
 
     def __init__(self, records: Sequence[bytes]) -> None:
         self.count = len(records)
         self._bytes = b"".join(records)
-        # Twice around.
+        # The records' offsets for two laps, so that a range can wrap around.
         self._starts = array("I", accumulate([*map(len, records)] * 2, initial=0))
 
     @property
@@ -54,7 +55,7 @@ class Ring:
         return len(self._bytes) + len(self._starts) * self._starts.itemsize
 
     def take(self, first: int, room_bytes: int) -> tuple[int, bytes]:
-        """Return how many records fit, and those."""
+        """Return how many records fit from ``first`` on, and their bytes."""
         whole, starts = self._bytes, self._starts
         start = starts[first]
         if len(whole) <= room_bytes:
@@ -78,7 +79,8 @@ class RecordSet:
     def __init__(self, answers: Sequence[bytes], additional: Sequence[bytes] = ()):
         self.answers = Ring(answers)
         self.additional = Ring(additional) if additional else _EMPTY
-        # Else all replicas would name the same instance first after each change.
+        # Start at random, or all replicas would put the same instance first after a
+        # change.
         self._first = randrange(len(answers))
 
     @property
@@ -94,8 +96,8 @@ class RecordSet:
 class Renderer:
     """Renders the records of one zone.
 
-    Those of instances have a fixed layout, and are packed here: dnspython takes twenty
-    times as long, so a change of a large service would hold up Raft.
+    The records of instances have a fixed layout, and are packed here: dnspython takes
+    twenty times as long, so a change of a large service would hold up Raft.
     """
 
     def __init__(self, zone: str, ttl_s: int) -> None:
@@ -105,18 +107,18 @@ class Renderer:
         self._addresses = addresses.to_digestable()  # Without compression.
         server = f"{SERVER_LABEL}.{zone}."
         self.ns = self._of_apex("NS", server)
-        # Nobody transfers the zone, so only the last number counts: how long the lack
-        # of a name may be cached.
+        # The zone is never transferred, so only the last number matters: the TTL for
+        # negative caching.
         self.soa = self._of_apex(
             "SOA", f"{server} hostmaster.{zone}. 1 3600 600 86400 {ttl_s}"
         )
 
     def addresses(self, addresses: Iterable[bytes]) -> RecordSet:
-        """Return A or AAAA records of the name in the question; one at least."""
+        """Return A or AAAA records for the queried name. Needs at least one address."""
         return RecordSet([self._address(_ASKED_NAME, each) for each in addresses])
 
     def services(self, weights: Mapping[tuple[bytes, int], float]) -> RecordSet:
-        """Return an SRV record for each address and port; one at least."""
+        """Return an SRV record for each address and port. Needs at least one."""
         scale = _scale_of(set(weights.values()))
         records = []
         targets: dict[bytes, bytes] = {}
@@ -151,9 +153,9 @@ def _scale_of(weights: set[float]) -> float:
     Large weights hurt nginx: after a failure an instance regains one unit of weight per
     call, and a consistent hash has 160 points per unit.
 
-    In lowest terms, let the largest weight be n. HAProxy reads n from 256 (n - 1) + 1
-    on. So 1 : 1 stays 1 : 1, and 1 : 3 becomes 171 : 513. A proportion that is too fine
-    for HAProxy gets the whole range.
+    Reduce the weights to lowest terms, and let the largest be n. The smallest SRV
+    weight that HAProxy reads as n is 256 (n - 1) + 1. So 1 : 1 stays 1 : 1, and 1 : 3
+    becomes 171 : 513. A proportion that is too fine for HAProxy gets the whole range.
     """
     largest = max(weights)
     for steps in range(1, MAX_WEIGHT // _HAPROXY_STEP + 1):

@@ -14,12 +14,12 @@ from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Lack, Zone
 
 MAX_TCP_BYTES = 65_535
-# A truncated SRV answer of this size always has the same instances. HAProxy keeps them
-# as its servers, and would change these with every answer.
+# If a client accepts this size, a truncated SRV answer is not rotated. HAProxy uses the
+# instances in it as its servers, and would otherwise replace them with every answer.
 STEADY_BYTES = 4_096
 
-# The packet, the address at which it arrived, and the client's address -> the answer;
-# None: none is sent.
+# Takes the packet, the local address at which it arrived, and the client's address.
+# Returns the answer, or None to send nothing.
 Respond = Callable[[bytes, bytes, str], bytes | None]
 
 _AUTHORITATIVE = int(dns.flags.AA)
@@ -29,7 +29,7 @@ _SERVFAIL = int(dns.rcode.SERVFAIL)
 _NXDOMAIN = int(dns.rcode.NXDOMAIN)
 _REFUSED = int(dns.rcode.REFUSED)
 _RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "NOTIMP", "BADVERS", "FORMERR")
-# The other bits of an rcode stand in the EDNS record.
+# The upper bits of an rcode go into the EDNS record.
 _RCODE_IN_HEADER = 0xF
 # The id, the flags, and the number of records in each section.
 _HEADER = struct.Struct("!2sHHHHH")
@@ -106,10 +106,12 @@ class Responder:
             if udp and form.type == SRV and form.udp_bytes >= STEADY_BYTES:
                 answers, records = found.answers.take(0, room)
             self.truncated += 1
-            # Over TCP a client has nothing else to try, and some discard it with TC.
+            # Set TC only over UDP. Over TCP a client has no fallback, and some discard
+            # an answer with TC.
             flags |= _TRUNCATED if udp else 0
         elif targets := found.additional.count:
-            # Clients ask for those that do not fit (RFC 2181, section 9).
+            # Clients query the targets whose addresses do not fit (RFC 2181, section
+            # 9).
             additional, more = found.additional.take(
                 first % targets, room - len(records)
             )

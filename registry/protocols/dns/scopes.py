@@ -1,6 +1,6 @@
-"""Reads the labels by which Consul's names say where to look. Pure.
+"""Parses the scope in Consul's DNS names: datacenter, namespace and partition.
 
-They stand last before the zone, in one of these forms:
+The scope's labels come directly before the zone, in one of these forms:
 
     DC
     default.DC                          a namespace and a datacenter
@@ -19,10 +19,11 @@ _KINDS = {"ns": "ns", "ap": "ap", "dc": "dc", "peer": "dc"}
 
 
 def splits(labels: Labels) -> Iterator[tuple[Labels, str]]:
-    """Yield what stands before each possible scope, and the scope's datacenter or "".
+    """Yield each possible split as (labels before the scope, datacenter or "").
 
     A datacenter may have any name, so a name can be split in several ways. The shortest
-    scope comes first. Nothing stands before an unfinished one, such as ``ap.west.dc``.
+    scope comes first. An incomplete scope, such as ``ap.west.dc``, has no labels before
+    it.
     """
     if labels:
         yield labels[:-1], labels[-1]
@@ -39,7 +40,7 @@ def splits(labels: Labels) -> Iterator[tuple[Labels, str]]:
 
 
 def without_scope(labels: Labels, datacenters: Container[str]) -> Labels:
-    """Remove the longest scope that names one of these datacenters, or none at all."""
+    """Remove the longest scope that names no datacenter, or one of ``datacenters``."""
     found = labels
     for inner, datacenter in splits(labels):
         if not datacenter or datacenter in datacenters:

@@ -25,7 +25,7 @@ MEMBERS_EACH_S = 1.0
 
 
 class DnsServer(Listener):
-    """Must begin to listen to the catalog while that is still empty."""
+    """The DNS server. Register it as a listener while the catalog is still empty."""
 
     def __init__(self, context: Context) -> None:
         config, catalog, hosts = context.config, context.catalog, context.hosts

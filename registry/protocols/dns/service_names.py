@@ -1,4 +1,4 @@
-"""Finds services by a DNS name, which has no letter case and may consist of labels."""
+"""Finds services by a DNS name, which is case-insensitive and may contain dots."""
 
 from collections.abc import Callable, Iterator, Sequence
 from string import ascii_lowercase, digits
@@ -19,13 +19,14 @@ _LETTERS = f"{ascii_lowercase}{digits}-_"
 
 
 class ServiceNames:
-    """Knows all services while ``scan.is_done``."""
+    """An index of all services. It is complete while ``scan.is_done``."""
 
     def __init__(
         self, catalog: Catalog, pacer: Pacer, now_s: Callable[[], float]
     ) -> None:
         self._now_s = now_s
-        # The searches of one second.
+        # The current second, and the results of its searches for similar names. They
+        # serve as a cache and as a rate limit.
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
@@ -38,21 +39,22 @@ class ServiceNames:
         return self._catalog.failovers.has_link(datacenter)
 
     def spellings(self, name: str, link: str = "") -> tuple[str, ...]:
-        """Return the services that this name in lower case reaches.
+        """Return the services that a lower-case name resolves to.
 
-        ``link`` is `@west` for the services of the west, and empty for ours.
+        ``link`` is `@west` for the services of the datacenter west, and empty for local
+        ones.
         """
         if MARK in name:
             return ()
         name += link
-        # Most invented names end at the first call, which is the cheaper one.
+        # Most nonexistent names fail the first call, which is the cheaper one.
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
     def have_claim(self, names: Sequence[str], tag: str, sources: set[str]) -> bool:
         """True unless another service had the DNS name with this tag first.
 
-        Stand-ins only get a name that no service here has. The services that could
-        take it from them are added to ``sources``.
+        Stand-ins only get a name that no service here has. The services that could take
+        the name from them are added to ``sources``.
         """
         catalog, claims = self._catalog, self._catalog.claims
         if not is_claimed(names[0], tag) or is_remote(names[0]):
@@ -65,7 +67,7 @@ class ServiceNames:
         return any(claims.is_free_for(name, tag) for name in failed_over)
 
     def has_bars(self, name: str) -> bool:
-        """True if a service of this name in lower case has a barred registration.
+        """True if a service of this name in lower case has a blocked registration.
 
         Then ``spellings`` also depends on other services, which may claim the name.
         """
@@ -84,7 +86,7 @@ class ServiceNames:
         return vanished_as(self._catalog, name, claim)
 
     def similar_to(self, name: str) -> tuple[str, ...]:
-        """Return the services that are one typo away; none beyond the limits."""
+        """Return the services that are one typo away, within the search limits."""
         if (second := int(self._now_s())) != self._second:
             self._second, self._similar = second, {}
         may_search = len(self._similar) < MAX_SEARCHES_PER_S
@@ -94,14 +96,14 @@ class ServiceNames:
         return self._similar.get(name, ())
 
     def restored(self) -> None:
-        """Begin again with a new catalog."""
+        """Rebuild the index after the catalog was replaced by a snapshot."""
         self._spellings = Spellings(self._catalog)
         self.dotted = DottedNames()
         remote = self._catalog.instances.remote_names.all()
         self.scan.begin([*self._catalog.names(), *remote])
 
     def follow(self, name: str) -> None:
-        """Note that this service may have come or gone."""
+        """Update the index for a service that may have been added or removed."""
         self._spellings.follow(name)
         if "." in name:
             lower = name.lower()

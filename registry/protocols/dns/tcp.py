@@ -1,4 +1,4 @@
-"""DNS over TCP (RFC 7766): messages with their length in front, answered in order.
+"""DNS over TCP (RFC 7766): length-prefixed messages, answered in order.
 
 Each connection is a task on a bare socket. It reads only when its answers are sent, so
 a client that does not read holds one answer and one buffer of questions.
@@ -18,7 +18,7 @@ from registry.protocols.dns.questions import (
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
-# The time for a whole question to arrive, and for its answer to be taken.
+# The timeout for receiving a whole query and sending its answer.
 IDLE_S = 10.0
 # The time for answers in one turn of the loop, for all connections together. As for
 # UDP, this is not the pacer's budget.
@@ -26,7 +26,7 @@ TURN_S = 0.001
 
 _READ_BYTES = 4_096
 _LENGTH_BYTES = 2
-# One byte more than a question may have is kept, so that a longer packet shows.
+# Keep one byte more than the size limit of a query, so that a longer one is detected.
 _KEPT_BYTES = _LENGTH_BYTES + MAX_QUESTION_BYTES + 1
 # The pause after an error that would repeat at once, such as a lack of descriptors.
 _ACCEPT_AGAIN_S = 0.05
@@ -56,7 +56,7 @@ class TcpServer:
         self._open: OrderedDict[socket.socket, asyncio.Task[None]] = OrderedDict()
         self._turn = asyncio.Lock()
         self._spent_s = 0.0
-        # Connections that were closed for their deadline, or to make room.
+        # The number of connections that were closed after a timeout, or to make room.
         self.cut_off = 0
         self._accepting = asyncio.create_task(self._accept())
 
@@ -87,7 +87,7 @@ class TcpServer:
             await asyncio.sleep(0)
 
     def _begin(self, connection: socket.socket) -> None:
-        # Not in the task itself, which may be cancelled before it has begun.
+        # Clean up in a callback, because the task may be cancelled before it starts.
         def end(_: object) -> None:
             del self._open[connection]
             connection.close()
@@ -113,7 +113,7 @@ class TcpServer:
         address: bytes,
         client: str,
     ) -> bool:
-        """Return False if the connection is over."""
+        """Answer one query. Return False if the connection must be closed."""
         async with asyncio.timeout(self._idle_s):
             packet = await self._next_packet(connection, received)
             if packet is None:
@@ -128,7 +128,7 @@ class TcpServer:
     async def _next_packet(
         self, connection: socket.socket, received: bytearray
     ) -> bytes | None:
-        """Return None at the end of the input, and only the start of a long packet."""
+        """Return the next packet, truncated if it is too long. Return None at EOF."""
         dropped = 0
         while True:
             if len(received) >= _LENGTH_BYTES:
@@ -138,7 +138,7 @@ class TcpServer:
                     del received[:end]
                     return packet
                 if len(packet) >= HEADER_BYTES and not is_request(packet):
-                    return b""  # The client of another protocol will send no more.
+                    return b""  # Not DNS, so do not wait for the rest.
                 dropped += max(0, len(received) - _KEPT_BYTES)
                 del received[_KEPT_BYTES:]
             more = await self._loop.sock_recv(connection, _READ_BYTES)
@@ -149,7 +149,7 @@ class TcpServer:
     async def _in_turn(
         self, packet: bytes, address: bytes, client: str
     ) -> bytes | None:
-        """Answer; all connections wait for the next turn once TURN_S are spent."""
+        """Answer a query, but first yield to the event loop once TURN_S is used up."""
         async with self._turn:
             if self._spent_s >= TURN_S:
                 self._spent_s = 0.0

@@ -12,9 +12,10 @@ from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
-# Not the pacer's budget: answers are short, and must not wait behind long work.
+# The time for answers in one turn of the loop. It is separate from the pacer's budget,
+# because answers are short and must not wait behind long work.
 TURN_S = 0.001
-# For bursts, and for long turns of the loop. The system may allow less.
+# Large enough for bursts, and for long turns of the loop. The system may cap it.
 RECEIVE_BUFFER_BYTES = 1024**2
 
 _PKTINFO_BYTES = socket.CMSG_SPACE(20)
@@ -53,25 +54,30 @@ class UdpServer:
             while perf_counter() < until_s:
                 self._answer()
         except OSError:
-            # No packet is left, or an answer cannot be sent: that client asks again.
+            # No packet is left, or an answer cannot be sent and its client will retry.
             return
 
     def _answer_one(self) -> None:
-        # One byte more, so that a packet that is too long shows.
+        # Read one byte more than the limit, so that an oversized packet is detected.
         packet, client = self._socket.recvfrom(MAX_QUESTION_BYTES + 1)
         answer = self._respond(packet, self._address, client[0])
         if answer is not None:
             self._socket.sendto(answer, client)
 
     def _answer_from_asked_address(self) -> None:
-        """For a wildcard: clients ignore answers from other addresses."""
+        """Answer from the address that the query was sent to.
+
+        A socket bound to a wildcard needs this: clients ignore answers from other
+        addresses.
+        """
         packet, controls, _, client = self._socket.recvmsg(
             MAX_QUESTION_BYTES + 1, _PKTINFO_BYTES
         )
         address, source = b"", []
         for level, kind, info in controls:
             if level == socket.IPPROTO_IP:
-                # in_pktinfo: interface, source of what is sent, asked address.
+                # in_pktinfo: interface, source address for sending, destination
+                # address.
                 address = info[8:12]
                 source.append((level, kind, _ANY_INTERFACE + address + address))
             else:

@@ -8,11 +8,11 @@
     _NAME._TAG[.service][.DC].ZONE      the same by RFC 2782; the tag ``tcp`` means all
 
 DC is our own datacenter or a linked one, in any form that ``scopes`` reads. The
-parameter ``link`` is what the names of that datacenter end with in the catalog:
-`@west`, or nothing for ours.
+parameter ``link`` is the suffix of that datacenter's names in the catalog: `@west`, or
+empty for our own.
 
 A name that only has names below it exists, too (RFC 8020): resolvers ask for
-``service.consul`` first, and would take NXDOMAIN there for all services.
+``service.consul`` first, and would apply an NXDOMAIN for it to all services.
 """
 
 import re
@@ -54,17 +54,18 @@ NODES_LABEL = "node"
 
 _BRANCHES = (SERVICES_LABEL, NODES_LABEL, ADDRESSES_LABEL)
 _ANY_TAG = ("_tcp", "_udp")
-# Consul's own servers, and what systems try with each domain of their search path.
+# Never report these names as typos: Consul's own servers, and the names that systems
+# try with each domain of their search path.
 _NO_TYPOS = ("consul", "localhost", "wpad")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
-# How many of the latest names and addresses are kept, whether they are real or not.
+# The size of the LRU caches for names and addresses, which also hold nonexistent ones.
 _LATEST = 256
 
 
 class Lack(Enum):
     """Why there are no records."""
 
-    # The name exists.
+    # The name exists, but has no record of this type.
     NO_DATA = "no data"
     NO_NAME = "no name"
     # This replica cannot tell yet.
@@ -85,10 +86,10 @@ Meaning = NamedInstances | _Node | _Apex | bytes | Lack
 
 
 class Zone:
-    """All names are in lower case.
+    """Resolves the names in the zone. All names are in lower case.
 
-    Only the names of present services and nodes are kept. Any client can invent the
-    other names, and would push the real ones out.
+    Only the names of existing services and nodes are cached. Any client can make up
+    other names, which would evict the real ones.
     """
 
     def __init__(
@@ -110,10 +111,10 @@ class Zone:
         soa = RecordSet([renderer.soa])
         self._apex = {SOA: soa, ANY: soa, NS: RecordSet([renderer.ns])}
         self._address = lru_cache(_LATEST)(self._render_address)
-        # Returns the relative labels of a name in a packet: see ``relative``.
+        # Returns the labels of a wire-format name without the zone; see ``relative``.
         self.labels = lru_cache(_LATEST)(self._relative_labels)
         self.names: KnownNames[NamedInstances | _Node] = KnownNames()
-        # Returns what ``look_up`` has returned for a name, if that still holds.
+        # Returns the cached result of ``look_up`` for a name, if it is still valid.
         self.known: Callable[[bytes], Meaning | None] = self.names.get
 
     def relative(self, labels: tuple[str, ...]) -> tuple[str, ...] | None:
@@ -154,9 +155,10 @@ class Zone:
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
 
     def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
-        """Return the labels of a name that may be a tag and a service, if any.
+        """Return the labels of a name that may spell a tag and a service, if any.
 
-        The second value is the claim that a service needs to have all of these labels.
+        The second value is the claim that a service must hold for all these labels to
+        be its name.
         """
         labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
@@ -166,7 +168,7 @@ class Zone:
         return labels if is_service else (), WHOLE
 
     def tag_in(self, name: bytes, service: str) -> str:
-        """Return the tag that a name asks for, of one of its ``services_in``."""
+        """Return the tag in a name, given one of the services from ``services_in``."""
         labels, claim = self.tag_and_service(name)
         if claim == WHOLE:
             return ".".join(labels[: -1 - service.count(".")])
@@ -174,7 +176,7 @@ class Zone:
         return "" if protocol in _ANY_TAG else protocol[1:]
 
     def services_in(self, labels: tuple[str, ...], claim: str) -> Sequence[str]:
-        """Return the services that a ``tag_and_service`` means, also vanished ones."""
+        """Return the services, even vanished ones, that these labels name."""
         for cut in range(len(labels)):
             if names := self._services.meant_by(".".join(labels[cut:]), claim):
                 return names
@@ -182,10 +184,11 @@ class Zone:
         return ()
 
     def typos_in(self, labels: tuple[str, ...]) -> Sequence[str]:
-        """Return the unknown service that a ``tag_and_service`` asks for.
+        """Return the mistyped service name in the labels from ``tag_and_service``.
 
-        It counts only if it is one label, alone or behind a tag of a similar service.
-        Others come from search paths: ``example.com.service.consul``.
+        It counts as a typo only if it is one label, alone or after a tag of a similar
+        service. Longer names come from search paths, as in
+        ``example.com.service.consul``.
         """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
@@ -198,15 +201,15 @@ class Zone:
     def own_labels(self, host: str) -> tuple[str, ...] | None:
         """Return the labels of a host that names a service, node or address.
 
-        They lack the datacenter and the zone.
-
-        None for other hosts, also in the zone: with the zone ``example.com``, another
-        name server may know ``db.example.com``. ``HOST@west`` is the host of a remote
-        instance, and means what it does in the west.
+        The datacenter and the zone are left out. Return None for other hosts, even
+        inside the zone: with the zone ``example.com``, another name server may know
+        ``db.example.com``. ``HOST@west`` is the host of a remote instance, and is
+        resolved as the datacenter west would resolve it.
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
-        if self._datacenter == UNNAMED:  # Then the west may call itself so, too.
+        # The remote datacenter may use the default name, too.
+        if self._datacenter == UNNAMED:
             datacenters.append(UNNAMED)
         inner = scopes.without_scope(labels, datacenters)
         if len(inner) < 2 or not (inner[-1] in _BRANCHES or inner[-1][:1] == "_"):
@@ -228,7 +231,7 @@ class Zone:
         return self.relative(labels_of(name))
 
     def _meaning(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
-        """Adds each service and node that it looks for to ``sources``."""
+        """Resolve a name. Add each service and node that is tried to ``sources``."""
         found = self._in_datacenter(labels, sources)
         for inner, datacenter in scopes.splits(labels):
             if found is not Lack.NO_NAME:
@@ -268,7 +271,10 @@ class Zone:
     def _service(
         self, labels: tuple[str, ...], sources: set[str], link: str
     ) -> Meaning:
-        """Names and tags may have dots: the longest name that is not barred wins."""
+        """Resolve a service.
+
+        Names and tags may have dots; the longest usable name wins.
+        """
         whole, have_claim = ".".join(labels), self._services.have_claim
         names = self._spellings(whole, sources, link)
         if names and have_claim(names, WHOLE, sources):

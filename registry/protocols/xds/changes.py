@@ -1,7 +1,8 @@
-"""Follows the catalog, and says whose resources a change may concern.
+"""Watches the catalog, and reports which services' xDS resources may have changed.
 
 A service's resources depend on its instances, their addresses, its policy, and the
-services of its failover. Those of other datacenters, and stand-ins, count like ours.
+services that it fails over to. Services of other datacenters, and stand-ins, are
+treated like local ones.
 """
 
 import asyncio
@@ -32,21 +33,24 @@ class Changes(Listener):
         self._is_used = False
         self._spellings = Spellings(context.catalog)
         self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
-        # What ``holder_of`` has returned for the barred services.
+        # The last result of ``holder_of`` for each name whose calls go to another
+        # service.
         self._holders: dict[str, str] = {}
         # The services that are failed over, and whose names end like a port.
         self._with_port: set[str] = set()
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
-        # By service: the version of ``hosts`` at which one of its hosts last moved.
+        # By service: the version of ``hosts`` at which one of its hosts last changed
+        # its address.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
         self._remote_names: Sequence[str] = ()
-        # The services to announce in the next turn of the loop; None: all.
+        # The changed services to announce in the next turn of the loop. None means all.
         self._pending: set[str] | None = set()
         self._is_due = False
-        # Rises when a service comes or goes, or the clusters of its policy change.
+        # A counter that rises when a service is added or removed, or when the clusters
+        # of its policy change.
         self.outline = 0
         self._has_other_clusters = False
         self.former = FormerPolicies(context, self._clusters_changed)
@@ -62,7 +66,7 @@ class Changes(Listener):
             await asyncio.sleep(0)
 
     def stamp(self, service: str) -> Hashable:
-        """Return a value that differs after each change of the service itself."""
+        """Return a value that changes with each change of the service itself."""
         catalog = self._catalog
         record = catalog.policies.get(service)
         return (
@@ -73,7 +77,10 @@ class Changes(Listener):
         )
 
     def service_at(self, target: str) -> str:
-        """Return the service that a target means, with a port or in any letter case."""
+        """Return the service that a target names.
+
+        It may have a port and any letter case.
+        """
         bare = PORT.sub("", target)
         for name in (target, bare):
             if self._catalog.counts(name)[0] or self._catalog.policies.get(name):
@@ -83,13 +90,14 @@ class Changes(Listener):
         return self.holder_of(first)
 
     def holder_of(self, name: str) -> str:
-        """Return a service, or the one that takes the calls for its name.
+        """Return the service that takes the calls for a name, usually the name itself.
 
-        That is the senior of a barred service. And ``shop:80`` means our ``shop``, as
-        it does without a link, if that name exists here only by a failover.
+        For a blocked service, that is the service that had the name first. If
+        ``shop:80`` exists here only through a failover, it means our ``shop``, as it
+        would without a link.
         """
         catalog = self._catalog
-        if _may_yield(catalog, name) and not self._is_ours(name):
+        if _is_failover_with_port(catalog, name) and not self._is_ours(name):
             bare = PORT.sub("", name)
             others = (bare, *self._spellings.of(bare.lower()))
             name = next(filter(self._is_ours, others), name)
@@ -108,7 +116,7 @@ class Changes(Listener):
             self._note({key[0] for key in keys})
 
     def restored(self) -> None:
-        """Follow a new catalog."""
+        """Start over after the catalog was replaced by a snapshot."""
         if self._is_used:
             self._read_catalog()
             self._pending = None
@@ -138,7 +146,7 @@ class Changes(Listener):
 
     def _follow_name(self, name: str) -> None:
         self._spellings.follow(name)
-        if _may_yield(self._catalog, name):
+        if _is_failover_with_port(self._catalog, name):
             self._with_port.add(name)
         else:
             self._with_port.discard(name)
@@ -189,7 +197,10 @@ class Changes(Listener):
         self._notify(concerned)
 
     def _follow_holder(self, name: str) -> str:
-        """Return the service that a name meant before, if it means another one now."""
+        """Update a name's holder.
+
+        Return the former holder if it has changed, else "".
+        """
         former, holder = self._holders.pop(name, name), self.holder_of(name)
         if holder != name:
             self._holders[name] = holder
@@ -213,5 +224,5 @@ class Changes(Listener):
         return True
 
 
-def _may_yield(catalog: Catalog, name: str) -> bool:
+def _is_failover_with_port(catalog: Catalog, name: str) -> bool:
     return catalog.failovers.get(name) is not None and PORT.search(name) is not None

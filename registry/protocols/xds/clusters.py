@@ -1,7 +1,8 @@
-"""A service's policy as the settings of a cluster. Pure.
+"""Translates a service's policy into the settings of an xDS cluster. No I/O.
 
-gRPC gets only what it knows: gRFC A27 (clusters), A32 (open calls), A42 (ring hash),
-A48 (least request), A50 (outlier detection) and A52 (lists of balancing policies).
+gRPC gets only the features that it supports: gRFC A27 (clusters), A32 (open calls), A42
+(ring hash), A48 (least request), A50 (outlier detection) and A52 (lists of balancing
+policies).
 """
 
 from collections.abc import Set
@@ -30,28 +31,32 @@ from registry.state.catalog.policies.policy import (
 )
 from registry.support.names.addresses import AppProtocol
 
-# How an Envoy that got a cluster over REST asks for its endpoints.
+# How an Envoy that got a cluster over REST polls for the cluster's endpoints.
 REST_REFRESH_MS, REST_TIMEOUT_MS = 50, 30_000
 ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
-# A POST fails if the instance closes an idle connection just then, so Envoy must close
-# first. gunicorn waits 2 s; uvicorn, Node.js and Apache wait 5 s.
+# A POST fails if the instance closes an idle connection just as it is sent, so Envoy
+# must close first. gunicorn waits 2 s; uvicorn, Node.js and Apache wait 5 s.
 _IDLE_MS = 1_000
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "adaptive": 3, "least_connections": 10}
-# With more, all draws of a retry may hit the two dead ones of three instances.
+# Dead instances have the fewest open calls. With more choices, every draw of a retry
+# could pick one of the two dead instances out of three.
 _MAX_ENVOY_CHOICES = 4
-# Each worker reports by itself, so older successes arrive among the first failures. If
-# Envoy ejected at the breaker's own number, the breaker would never see such a row.
-_REPORTED_ROWS = 3
+# Envoy ejects after this multiple of the breaker's consecutive errors. Each Envoy
+# worker reports separately, so older successes arrive between the first failures. With
+# the breaker's own number, Envoy would eject before the breaker saw that many failures
+# in a row.
+_CONSECUTIVE_ERRORS_FACTOR = 3
 _LEAST_INTERVAL_MS = 1_000
 # Each of these makes Envoy retry a failed connection.
 _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
-# A killed instance fails its whole share of the calls at once, and Envoy charges even
-# failed connections to the budget. A policy that retries answers keeps Envoy's 3.
+# The retries that are always allowed. A killed instance fails its whole share of the
+# calls at once, and Envoy charges even failed connections to the retry budget. A policy
+# that retries on HTTP statuses keeps Envoy's default of 3.
 _FREE_RETRIES = 1_000
-# Clients allow 1,024 unless they get a number. This one also fits a signed integer.
+# Clients default to a limit of 1,024. This value also fits a signed 32-bit integer.
 UNLIMITED = 2**31 - 1
 _UNEJECTS = "successful_active_health_check_uneject_host"
 _IGNORE_BROKEN_CONNECTIONS = {
@@ -61,10 +66,11 @@ _IGNORE_BROKEN_CONNECTIONS = {
 
 
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
-    """Return True if a canary may back up the only proven instance.
+    """Return True if retries may go to a canary when there is one proven instance.
 
-    A policy's own rules could send every 503 there, and a timeout every slow call.
-    Hashed calls would need ejections.
+    Not with a policy's own retry rules, which could send every 503 there, nor with a
+    timeout, which could send every slow call. Hashed calls could reach the canary only
+    after an ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -82,11 +88,11 @@ def cluster(
     spans_zones: bool = False,
     is_remote: bool = False,
 ) -> Document:
-    """Return a cluster whose endpoints have the same name.
+    """Return a cluster. Its endpoints resource has the same name.
 
-    ``protocols``: what the service's instances serve.
-    ``spans_zones``: the client has a zone, and the instances are in several.
-    ``is_remote``: another datacenter's instances take the calls. They have no breakers.
+    ``protocols`` are those that the service's instances speak. ``spans_zones`` means
+    that the client has a zone, and the instances are in several. ``is_remote`` means
+    that the calls go to another datacenter's instances, which have no breakers.
     """
     document: Document = {
         "@type": ResourceType.CLUSTER.value,
@@ -97,7 +103,7 @@ def cluster(
     filled = settings.defaults.fill(policy)
     algorithm, breaker = filled.balancing.policy, filled.breaker
     if algorithm == "adaptive" and is_releasing(policy.routes):
-        algorithm = "weighted"  # As in ``ServicePools.balancer``.
+        algorithm = "weighted"  # ``ServicePools.balancer`` does the same.
     mode = breaker.mode
     is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
     if client is Client.GRPC:
@@ -106,8 +112,8 @@ def cluster(
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
-    # Over REST a former cluster stays for seconds. It must not overwrite the gauges of
-    # its successor, such as the number of healthy endpoints.
+    # Over REST, a replaced cluster lingers for seconds. It must not overwrite the
+    # gauges of its successor, such as the number of healthy endpoints.
     position = by_position(name)
     if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
@@ -117,7 +123,7 @@ def cluster(
             breaker, caller, is_enforced=is_enforced
         )
         if caller.has_opted_in and compares(breaker) and not is_remote:
-            document["outlier_detection"] |= _last_resort(
+            document["outlier_detection"] |= _last_resort_ejection(
                 filled, caller, spans_zones=spans_zones
             )
             is_stuck = not _retries_suffice(filled, spans_zones=spans_zones)
@@ -126,24 +132,26 @@ def cluster(
                 # An open port does not show that an ejected instance works again.
                 document["outlier_detection"][_UNEJECTS] = False
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
-            # Otherwise a stranger's stalled uploads could move all calls to the canary.
+            # Otherwise an outside client's stalled uploads could move all calls to the
+            # canary.
             document["outlier_detection"] |= _IGNORE_BROKEN_CONNECTIONS
     document["circuit_breakers"] = _envoy_limits(policy, caller)
     return document | _envoy_http(protocols, caller)
 
 
 def for_websockets(document: Document) -> Document:
-    """Turn a cluster into its twin, which ejects no instance for broken connections.
+    """Turn a cluster into its WebSocket twin, which ignores broken connections.
 
     Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
-    issue 24690). An ejection would move routing keys, and so end their sessions.
+    issue 24690). Ejecting the instance for that would move its routing keys, and so end
+    their sessions.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
     document["eds_cluster_config"]["service_name"] += WEBSOCKET
     outliers = document.get("outlier_detection", {})
     if outliers.get("enforcing_consecutive_local_origin_failure"):
-        document |= _connection_checks()  # They find dead instances instead.
+        document |= _connection_checks()  # Find dead instances by checks instead.
         outliers[_UNEJECTS] = False
     outliers |= _IGNORE_BROKEN_CONNECTIONS
     return document
@@ -155,7 +163,8 @@ def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:
     if protocols == {AppProtocol.HTTP2}:
         return http_options(explicit_http_config=http2)
     idle = {"common_http_protocol_options": {"idle_timeout": duration(_IDLE_MS)}}
-    # One instance without a check or tag must not end the gRPC calls to all others.
+    # Pass HTTP/2 through if any instance speaks it. One instance that has no check or
+    # tag to show its protocol must not break the gRPC calls to all others.
     if caller.passes_http2 and protocols - {AppProtocol.HTTP}:
         return http_options(use_downstream_protocol_config=http1 | http2, **idle)
     if caller.has_opted_in:
@@ -195,7 +204,7 @@ def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
         "max_connections": UNLIMITED,
         "max_pending_requests": UNLIMITED,
         "max_requests": UNLIMITED,
-        # It replaces ``max_retries``.
+        # The budget replaces ``max_retries``.
         "retry_budget": budget,
     }
     # A user's own routes may choose the high priority, which has limits of its own.
@@ -205,7 +214,8 @@ def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
 def _envoy_balancing(
     algorithm: str, balancing: Balancing, caller: ClientContext
 ) -> Document:
-    # Envoy panics below its threshold and never with 0; a policy says "at most".
+    # Envoy panics below its threshold, so never with 0. A policy's `panic_pct` is
+    # inclusive, hence the + 1.
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
     choices = _CHOICES.get(algorithm, 0)
@@ -217,7 +227,7 @@ def _envoy_balancing(
         config["zone_aware_lb_config"] = {"routing_enabled": {"value": 0}}
     common = {"common_lb_config": config}
     if algorithm == "consistent_hash":
-        # Unlike a ring, its table has the same size whatever the weights are.
+        # Unlike a hash ring, Maglev's table has the same size whatever the weights are.
         return {"lb_policy": "MAGLEV", **common}
     options: Document = {}
     if balancing.slow_start_ms:
@@ -240,7 +250,8 @@ def _grpc_balancing(algorithm: str) -> Document:
         return {"lb_policy": "RING_HASH"}
     if algorithm not in _CHOICES:
         return {"lb_policy": "ROUND_ROBIN"}
-    # gRPC's C core rejects LEAST_REQUEST. From a list, each takes the first it knows.
+    # gRPC's C core rejects LEAST_REQUEST. So send a list, from which each client takes
+    # the first policy that it supports.
     within_locality = _policies(
         _policy("least_request", "LeastRequest", choice_count=_CHOICES[algorithm]),
         _policy("round_robin", "RoundRobin"),
@@ -261,7 +272,8 @@ def _policies(*policies: Document) -> Document:
 
 
 def _outliers(breaker: BreakerSettings) -> Document:
-    # An ejection ends only with an interval, so a long window would prolong it.
+    # Envoy ends ejections only once per interval, so a long interval would prolong
+    # them.
     interval_ms = breaker.open_ms
     if breaker.window.type is WindowType.TIME:
         interval_ms = min(interval_ms, breaker.window.size)
@@ -272,7 +284,8 @@ def _outliers(breaker: BreakerSettings) -> Document:
         "max_ejection_percent": breaker.max_ejection_pct,
         "failure_percentage_request_volume": breaker.min_calls,
         "failure_percentage_minimum_hosts": breaker.min_healthy + 1,
-        # It is on by default, and breakers have nothing like it.
+        # Ejection by success rate is on by default, and our breakers have nothing like
+        # it.
         "enforcing_success_rate": 0,
     }
 
@@ -286,14 +299,14 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
     }
 
 
-def _last_resort(
+def _last_resort_ejection(
     policy: Policy, caller: ClientContext, *, spans_zones: bool
 ) -> Document:
-    """Leave it to the breakers to judge an instance that still serves any call.
+    """Let Envoy eject only instances that fail every call; breakers judge the rest.
 
     Envoy does not compare instances, so one bad path or caller would eject healthy
-    ones. What remains protects its calls while the registry is down; see
-    ``grpc.ejection_lease``.
+    instances. The ejection that remains protects Envoy's calls while the registry is
+    down; see ``grpc.ejection_lease``.
     """
     breaker = policy.breaker
     fields: Document = {
@@ -303,8 +316,9 @@ def _last_resort(
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Timeouts and strangers' stalled uploads count among the failed connections. But a
-    # hashed call would fail until a check has found the dead instance.
+    # Envoy counts timeouts and outside clients' stalled uploads as failed connections,
+    # so ejecting for those misleads. But without it, a hashed call would fail until a
+    # check has found the dead instance.
     can_wait = caller.is_gateway and not _hashes_with_backups(policy, spans_zones)
     is_misleading = policy.timeout_ms or can_wait
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
@@ -313,7 +327,7 @@ def _last_resort(
 
 
 def _connection_checks() -> Document:
-    """Let Envoy find dead instances by connections that no stranger can spoil."""
+    """Let Envoy find dead instances by TCP checks, which callers cannot skew."""
     times = dict.fromkeys(("timeout", "interval", "no_traffic_interval"), "2s")
     check = {"unhealthy_threshold": 2, "healthy_threshold": 1, "tcp_health_check": {}}
     # Otherwise an instance that has left the list would get calls while it listens.
@@ -321,9 +335,10 @@ def _connection_checks() -> Document:
 
 
 def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
-    """Return True if a call gets past a dead instance that is not ejected."""
+    """Return True if retries get a call past a dead instance that is not ejected."""
     if _retries_answers(policy):
-        return False  # Its budget is too small for the whole share of an instance.
+        # The retry budget is too small for an instance's whole share of calls.
+        return False
     rules, needed = retry_rules(policy), 3 if policy.failover else 2
     if rules and (rules.attempts < needed or _CONNECT_ERRORS.isdisjoint(rules.on)):
         return False
@@ -331,7 +346,10 @@ def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
 
 
 def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
-    """Envoy's hashing ignores ``retry_priority``, so no retry reaches a backup."""
+    """True if a policy hashes and has backups, which its retries can never reach.
+
+    Envoy's hashing ignores ``retry_priority``.
+    """
     has_backups = spans_zones or policy.failover or any(r.split for r in policy.routes)
     return bool(has_backups) and policy.balancing.policy == "consistent_hash"
 
@@ -339,9 +357,9 @@ def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
 def _envoy_outliers(
     breaker: BreakerSettings, caller: ClientContext, *, is_enforced: bool
 ) -> Document:
-    """What is not enforced still shows in Envoy's statistics."""
+    """Return Envoy's outlier detection. Unenforced rules still count in its stats."""
     enforced = 100 if is_enforced else 0
-    # Envoy counts all of 5xx or none.
+    # Envoy counts either all 5xx statuses or none.
     for_statuses = enforced if "5xx" in breaker.error_statuses else 0
     errors = breaker.consecutive_errors
     local_errors = breaker.consecutive_connect_errors or errors
@@ -353,7 +371,8 @@ def _envoy_outliers(
         "always_eject_one_host": True,
         "failure_percentage_threshold": breaker.failure_rate_pct,
         "enforcing_failure_percentage": for_statuses,
-        "consecutive_5xx": errors * (_REPORTED_ROWS if caller.has_opted_in else 1),
+        "consecutive_5xx": errors
+        * (_CONSECUTIVE_ERRORS_FACTOR if caller.has_opted_in else 1),
         "enforcing_consecutive_5xx": for_statuses if errors else 0,
         "split_external_local_origin_errors": True,
         "consecutive_local_origin_failure": local_errors,

@@ -1,9 +1,9 @@
 """Translates the destinations of a cluster into priorities, localities and weights.
 
-A cluster is one share of one route. Its first priority divides the calls as picks do.
-The others are backups for a client that finds those instances failing: the other zones,
-and the services of the policy's failover. gRPC rejects a gap between priorities, an
-address that is there twice, and weights of 0 (gRFC A27).
+A cluster is one share of one route. Its first priority divides the calls as the
+registry's own picks do. The other priorities are backups for a client that finds those
+instances failing: the other zones, and the services of the policy's failover. gRPC
+rejects gaps between priorities, duplicate addresses, and weights of 0 (gRFC A27).
 """
 
 import socket
@@ -37,7 +37,7 @@ _WEIGHT_SUM = 10**9
 
 # IP address and port.
 _Address = tuple[bytes, int]
-# An instance's label, and its host if it speaks https.
+# An instance's label for the access log, and its host name if it speaks https.
 _Identity = tuple[str, str]
 # Zone, sub-zone, weight and instance.
 _Target = tuple[str, str, int, _Identity]
@@ -49,7 +49,7 @@ class Part(NamedTuple):
     instances: Sequence[Instance]
     pct: float
     is_weighted: bool
-    # Tells the shares of a failover service apart.
+    # Distinguishes the shares of a failover service in the names of sub-zones.
     label: str
 
 
@@ -73,7 +73,10 @@ def without_endpoints(cluster: str) -> Resource:
 
 
 class Endpoints:
-    """Builds endpoints in two steps. Between them, a caller may wait for addresses."""
+    """Builds endpoints in two steps: ``priorities``, then ``document``.
+
+    Between the steps, the caller may wait for host names to be resolved.
+    """
 
     def __init__(
         self,
@@ -83,7 +86,7 @@ class Endpoints:
         lane: Lane,
         strategy: str,
     ) -> None:
-        """``strategy`` is the registry's default policy."""
+        """``strategy`` is the registry's default load balancing strategy."""
         self._strategy = strategy
         self._catalog = catalog
         self._former = former
@@ -93,8 +96,8 @@ class Endpoints:
     async def priorities(self, cluster: str, caller: ClientContext) -> list[list[Part]]:
         """Return the instances for a caller in a zone, the preferred ones first.
 
-        The caller may still have former routes. So if the policy has no instance for
-        this cluster, the recent policies that had the cluster decide.
+        The caller may still use older routes. So if the current policy has no instance
+        for this cluster, fall back to the recent policies that had the cluster.
         """
         name = service_in(cluster)
         present = self._catalog.policies.in_force(name)
@@ -104,7 +107,7 @@ class Endpoints:
             if (found := share_in_policy(cluster, policy))
         ]
         for policy, (route, share) in meanings or [(present, share_in_name(cluster))]:
-            # The client has chosen the route, so the call has the route's headers.
+            # The client has already matched the route, so assume the route's headers.
             chosen = replace(policy, routes=(replace(route, match={}),))
             service = Callee(name, self._catalog.service(name), chosen)
             call = CallKind(_HasPort(), caller.zone, route.match)
@@ -146,7 +149,11 @@ class Endpoints:
     async def _of_share(
         self, service: Callee, call: CallKind, own: int, caller: ClientContext
     ) -> list[list[Part]]:
-        """A client uses backups after a few failures, so they add no unproven group."""
+        """Return the priorities of one share of a route.
+
+        A client turns to backups after only a few failures, so the backups include no
+        unproven group, such as another share's canary.
+        """
         priorities: list[list[Part]] = []
         served: set[str] = set()
         for at in destinations_in(self._catalog, service, call):
@@ -154,7 +161,8 @@ class Endpoints:
                 break
             if at.name in served:
                 continue
-            # The client draws only from our split. Any other split becomes weights.
+            # The client itself chooses only among the shares of this service's split. A
+            # failover service's split becomes weights.
             is_ours = at.split is service.split_for(call)
             pcts: dict[Group, float] = defaultdict(float)
             for share in [own] if is_ours else at.split.in_use:
@@ -172,9 +180,11 @@ class Endpoints:
     async def _backup(
         self, service: Callee, at: Destination, group: Group
     ) -> list[list[Part]]:
-        """A retry cannot leave its cluster, so a small share needs a backup.
+        """Return a backup for a share with few instances, from another share.
 
-        Two proven instances get none, as ejecting one would spill calls to it.
+        A retry cannot leave its cluster, so it needs that backup. A share with two
+        proven instances gets none, as ejecting one of them would spill calls to the
+        backup.
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
@@ -196,7 +206,7 @@ class Endpoints:
     async def _targets(
         self, parts: list[Part], taken: set[_Address]
     ) -> dict[_Address, _Target]:
-        """Return one priority. The weights within a sub-zone are equal."""
+        """Return the targets of one priority. Weights within a sub-zone are equal."""
         targets: dict[_Address, _Target] = {}
         for part in parts:
             found = await self._resolve(part, taken)
@@ -207,7 +217,8 @@ class Endpoints:
                 for address, (zone, weight, identity) in some:
                     # An instance may be in several shares.
                     _, sub_zone, so_far, _ = targets.get(address, ("", "", 0, ""))
-                    # gRPC reconnects if a name changes, so it has no scaled weight.
+                    # gRPC reconnects if a sub-zone's name changes, so the name uses the
+                    # unscaled weight.
                     sub_zone += part.label + ("" if weight == 1 else f"weight-{weight}")
                     scaled = round(weight * scale) or 1
                     targets[address] = zone, sub_zone, so_far + scaled, identity
@@ -216,7 +227,7 @@ class Endpoints:
     async def _resolve(
         self, part: Part, taken: set[_Address]
     ) -> dict[_Address, tuple[str, int, _Identity]]:
-        """Return zones, weights and identities, whatever the order of registrations."""
+        """Return each address's zone, weight and identity, deterministically."""
         found: dict[_Address, tuple[str, int, _Identity]] = {}
         async for some in self._lane.slices(part.instances):
             for each in (instance.registration for instance in some):
@@ -237,8 +248,9 @@ class Endpoints:
         *,
         is_hashed: bool,
     ) -> list[Document]:
-        # gRPC's round robin follows only the weights of localities, so it needs the
-        # sub-zones. Its ring may multiply both weights, so it gets one locality.
+        # gRPC's round robin uses only the weights of localities, so it needs the
+        # sub-zones. Its hash ring may multiply the weights of locality and endpoint, so
+        # it gets a single locality.
         is_grpc = client is Client.GRPC
         is_ring = is_grpc and is_hashed
         by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
@@ -249,7 +261,8 @@ class Endpoints:
                 zone, sub_zone, weight, (label, host) = targets[address]
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
                 endpoint = _endpoint(*address, weight)
-                # A call that fails for want of TLS must not count against the instance.
+                # An Envoy that has not opted in calls https instances without TLS. They
+                # get no label, so that those failures do not count against them.
                 if not is_grpc and (caller.has_opted_in or not host):
                     endpoint["metadata"] = endpoint_metadata(label)
                     if host:
@@ -270,7 +283,8 @@ class Endpoints:
 def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
     """Return the priorities for a destination's groups, none of them empty.
 
-    Clients see no failed instances, so a weak zone must spill its calls by weights.
+    Clients are not sent the failed instances, so they cannot tell that a zone is weak.
+    Its spillover must be expressed as weights.
     """
     first: list[Part] = []
     backup: list[Part] = []
@@ -287,7 +301,7 @@ def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
 
 
 def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:
-    """Prefer IPv4: ``localhost`` is often ``::1``, too, where few services listen."""
+    """Prefer IPv4: ``localhost`` is often also ``::1``, where few services listen."""
     if len(addresses) == 1:
         return addresses
     return [address for address in addresses if len(address) == 4] or addresses

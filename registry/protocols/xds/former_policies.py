@@ -16,7 +16,7 @@ from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 from registry.state.catalog.policies.policy import DEFAULT, Policy
 
-# For so long, the clusters of former routes stay and keep their endpoints.
+# The clusters of replaced routes remain for this long, and keep their endpoints.
 RECENT_S = 5.0
 # Beyond this number, the oldest are forgotten.
 MAX_FORMER_POLICIES = 10_000
@@ -28,7 +28,7 @@ MAX_RECENT = 10
 class FormerPolicy:
     service: str
     policy: Policy
-    # Whether stable names were allowed while it was in force.
+    # Whether stable cluster names were allowed while the policy was in force.
     had_stable_names: bool
     # The index of the entry that replaced it.
     end_index: int
@@ -36,10 +36,14 @@ class FormerPolicy:
 
 
 class FormerPolicies(Listener):
-    """The start of stable names counts as a change of every policy with routes."""
+    """The replaced policies of all services.
+
+    When stable cluster names are turned on, that counts as a change of every policy
+    with routes.
+    """
 
     def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
-        """``notify`` gets a service whose clusters change without a new policy."""
+        """``notify`` gets each service whose clusters change without a new policy."""
         self._context = context
         self._catalog = catalog = context.catalog
         self._notify = notify
@@ -69,9 +73,9 @@ class FormerPolicies(Listener):
             yield from self.recent(service)
 
     def in_force_at(self, service: str, index: int) -> FormerPolicy | None:
-        """Return the policy at ``index``.
+        """Return the former policy that was in force at ``index``.
 
-        None: its routes are still in force, or this replica does not know them.
+        Return None if those routes are still in force, or unknown to this replica.
         """
         if index < self._known_since:
             return None

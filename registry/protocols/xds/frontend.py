@@ -21,8 +21,9 @@ if TYPE_CHECKING:
     from registry.protocols.xds.grpc.discovery import GrpcDiscovery
     from registry.protocols.xds.grpc.stream import Bounds
 
-# gRPC reads these at its import. Its own lines on stderr are no JSON, and any client
-# could cause them. A replica never forks.
+# gRPC reads these variables when it is imported. Its own log lines on stderr are not
+# JSON, and any client could trigger them. Fork support is not needed, as a replica
+# never forks.
 _GRPC_ENVIRONMENT = {"GRPC_VERBOSITY": "NONE", "GRPC_ENABLE_FORK_SUPPORT": "0"}
 
 log = structlog.get_logger()
@@ -97,7 +98,7 @@ class XdsFrontend(Frontend):
 
 
 def missing_libraries(config: Config) -> list[str]:
-    """Describe why these settings could not be served."""
+    """Return an error message for each library that the config needs but is missing."""
     try:
         if config.xds.bind_address is not None:
             _import_grpc()

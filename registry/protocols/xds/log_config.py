@@ -1,4 +1,4 @@
-"""The settings that make Envoy's access log a report of its calls. Pure.
+"""The Envoy settings that turn its access log into reports of its calls. No I/O.
 
 Envoy knows only clusters and IP addresses. So each endpoint is labelled with its
 service and instance, and Envoy logs the label. That works for host names, failovers and
@@ -9,16 +9,17 @@ from registry.model import Registration
 from registry.protocols.xds.resources import Document, extension
 from registry.support.names.addresses import host_port
 
-# Its value is the key of ``consistent_hash``.
+# This header carries the routing key for ``consistent_hash``.
 KEY_HEADER = "x-registry-key"
-# A gateway derives this number below 100,000 from a route's key. It chooses the share.
+# A gateway derives a number below 100,000 from the routing key, and puts it into this
+# header. The number chooses the share of a split.
 SPLIT_HEADER = "x-registry-split"
 # The router's log tells a retry from a first try only by this header.
 ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
-# A response with a length is no stream, so it must end.
+# A response with a Content-Length is not a stream, so it is expected to end.
 LENGTH_HEADER = "content-length"
-# Stands in for the length on a gateway's inner hop.
+# Carries the Content-Length on a gateway's internal hop.
 INNER_LENGTH_HEADER = "x-registry-length"
 LABEL = "instance"
 # A call without an instance has no cluster in the log. Its route names the service.

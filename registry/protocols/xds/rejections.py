@@ -12,14 +12,15 @@ MAX_REASON_CHARS = 1_000
 MAX_NAME_CHARS = 200
 # Rejections that are remembered, so that a repeat is neither logged nor counted.
 MAX_REMEMBERED = 4_096
-# A whole fleet rejects the same thing at once. The next line says how many are missing.
+# A whole fleet rejects the same thing at once, so limit the log lines. The next line
+# says how many were skipped.
 MAX_LINES_PER_S = 10
 
 log = structlog.get_logger()
 
 
 class Rejections:
-    """One for all transports."""
+    """One instance is shared by REST and gRPC."""
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(ResourceType, 0)
@@ -34,7 +35,7 @@ class Rejections:
         reason: str,
         transport: str,
     ) -> None:
-        """A client has rejected this version. All texts may be the client's own."""
+        """Record that a client has rejected a version. The texts are untrusted."""
         key = hash((node_id, kind, version, reason))
         if key in self._seen:
             self._seen.move_to_end(key)

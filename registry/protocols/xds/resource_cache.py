@@ -1,7 +1,7 @@
 """The resources of all services, each built once per change and shared by all clients.
 
-A resource is kept with a stamp of all that it was built from, and is built again at the
-first read that finds another stamp. A heartbeat changes no stamp.
+A resource is cached with a version stamp of its inputs, and is rebuilt by the first
+read that finds a different stamp. A heartbeat changes no stamp.
 
 Every name that a service can have is answered, with no endpoints if there is no such
 service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its start.
@@ -45,16 +45,16 @@ from registry.state.catalog.outages.callers import EVERYTHING
 from registry.state.catalog.policies.policy import Policy
 from registry.support.names.remote_names import is_remote
 
-# Beyond this size, the resources that were not read for longest are dropped, and built
-# again when they are needed.
+# Beyond this size, the least recently read resources are evicted. They are rebuilt when
+# needed.
 MAX_CACHED_BYTES = 64 * 1024**2
 _ENTRY_BYTES = 600
 _PIECE_VIRTUAL_HOSTS = 20
 
 
-# The last part is the caller's zone for endpoints, its cluster for clusters, and its
-# listing for routes. The first two come with ``has_opted_in``, and the cluster also
-# with whether the caller has a zone, is a gateway, and passes HTTP/2.
+# The part of a cache key that depends on the caller. For endpoints: its zone and
+# ``has_opted_in``. For routes: its ``Listing``. For clusters: its REST cluster,
+# ``has_opted_in``, and whether it has a zone, is a gateway, and passes HTTP/2.
 _Detail = tuple[str | bool, ...] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
@@ -68,7 +68,11 @@ class _CachedResource:
 
 
 class ResourceCache:
-    """Idle until the first request. Callers check I10 and the client's rights."""
+    """Builds and caches xDS resources. It is idle until the first request.
+
+    Callers must check that this replica may serve reads (invariant I10), and that the
+    client has permission.
+    """
 
     def __init__(self, context: Context, max_bytes: int = MAX_CACHED_BYTES) -> None:
         self._catalog = context.catalog
@@ -76,8 +80,8 @@ class ResourceCache:
         self._defaults = context.config.load_balancing
         self.lane = context.pacer.lane("xDS")
         # Each callback gets, at most once per turn of the loop, the services whose
-        # resources may have changed; None: all. ``EVERY`` is among them if ``names``
-        # or the routes for all services may have changed.
+        # resources may have changed, or None for all. ``EVERY`` is among them if
+        # ``names`` or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
         self._changes = Changes(context, self._notify)
         self.former = self._changes.former
@@ -93,7 +97,8 @@ class ResourceCache:
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        # All clusters, and the outline they belong to.
+        # By listing: the ``Changes.outline`` at the time of caching, and all cluster
+        # names.
         self._clusters: dict[Listing, tuple[int, Sequence[str]]] = {}
         context.listen(self.former)
         context.listen(self._changes)
@@ -103,9 +108,9 @@ class ResourceCache:
         await self._changes.run()
 
     def service_of(self, kind: ResourceType, name: str) -> str:
-        """Return the service that a client must be allowed to discover, or ``EVERY``.
+        """Return the service (or ``EVERY``) whose permission a resource requires.
 
-        A listener's service can change when services come and go.
+        A listener's service can change when services are added or removed.
         """
         if kind is ResourceType.LISTENER:
             return self._changes.service_at(name)
@@ -179,10 +184,10 @@ class ResourceCache:
         client: Client,
         caller: ClientContext = ANY_CALLER,
     ) -> Resource | None:
-        """Return a resource; the same object for as long as its content stays.
+        """Return a resource. It is the same object while its content is unchanged.
 
-        None: there can be none with this name, or no address of its instances is known
-        yet. It may wait for the first look-up of a host name.
+        Return None if no resource can have this name, or if no address of its instances
+        is known yet. This may wait for the first DNS lookup of a host name.
         """
         await self._changes.use()
         await self.lane.pause()
@@ -203,7 +208,8 @@ class ResourceCache:
         asked = next(self._counter)
         while True:
             stamp, entry = self._stamp(kind, name), self._entries.get(key)
-            # The second case ends the wait even if the service changes all the time.
+            # Also accept a build that began after this call. That ends the wait even if
+            # the service changes all the time.
             if entry is not None and (entry.stamp == stamp or entry.begun > asked):
                 self._entries.touch(key)
                 return entry.resource
@@ -231,7 +237,7 @@ class ResourceCache:
             return self._changes.outline
         if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             failover = self._catalog.policies.in_force(service).failover
-            # A hash, so that the cache keeps no former sets alive.
+            # Use a hash, so that the cache does not keep old sets alive.
             vacated = hash(self._catalog.vacated(service)) if failover else 0
             return vacated, *map(self._changes.stamp, (service, *failover))
         return self._changes.stamp(service)
@@ -268,7 +274,7 @@ class ResourceCache:
             return self._routes(service, policy, client, detail)
         views = [*filter(None, map(self._catalog.service, (service, *policy.failover)))]
         groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
-        # While a service has no instance, those of its failover take the calls.
+        # While a service has no instance, the instances of its failover take the calls.
         called = groups[0] if groups else ()
         own = called if caller.has_opted_in and caller.zone else ()
         first = next((one for view in views for one in view.listed), None)
@@ -301,7 +307,8 @@ class ResourceCache:
             async for part in self.lane.paced(chain.from_iterable(priorities))
             for each in part.instances
         ]
-        # Later a new host must not delay the news that another one has failed.
+        # Wait for DNS only at first, or if no host has an address. Otherwise resolving
+        # a new host would delay the update that removes a failed one.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
         document = await self._endpoints.document(name, priorities, client, caller)
@@ -312,14 +319,14 @@ class ResourceCache:
         return Resource.of(name, document)
 
     async def _build_all_routes(self, client: Client, listing: Listing) -> Resource:
-        """This resource may have many megabytes, so it is encoded in slices, too."""
+        """Build the routes of all services, in slices: they may take many megabytes."""
         first = routes.route_configuration(ALL_ROUTES, [routes.UNKNOWN_HOST])
         pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])
         taken: set[str] = set()
         routed: set[str] = set()
         strategy = self._defaults.strategy
-        # Envoy ignores the case of a Host. In this order, a name in lower case wins.
+        # Envoy ignores the case of a Host. In reverse order, a name in lower case wins.
         services = self._services(listing)[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
             some = []
@@ -347,13 +354,14 @@ class ResourceCache:
             service, ["*"], policy, self._defaults.strategy, client, listing
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
-        # A wildcard has one of our services only while it exists.
+        # A local service's own cluster is not kept: a wildcard covers it only while it
+        # exists.
         needed = [c for c in routes.clusters_in([host]) if is_subset(c) or is_remote(c)]
         return replace(resource, clusters=frozenset(needed))
 
 
 def _takes_stable_names(client: Client, caller: ClientContext) -> bool:
-    """Envoy must ask for them, as its own configuration may name ``shop/0``."""
+    """Envoy must opt in to stable names, as its own config may use ``shop/0``."""
     return client is Client.GRPC or caller.wants_stable_names
 
 
@@ -365,5 +373,6 @@ def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
     if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
     if kind is ResourceType.LISTENER and is_remote(name):
-        name = PORT.sub("", name)  # Our own names may have a colon anyway.
+        # A local name may contain a colon, so it passes with its port.
+        name = PORT.sub("", name)
     return "/" not in name and is_cluster_name(name)

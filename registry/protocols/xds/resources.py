@@ -1,4 +1,4 @@
-"""The vocabulary of xDS: kinds of resources, their names, and who asks for them. Pure.
+"""The vocabulary of xDS: resource types, their names, and kinds of clients. No I/O.
 
 Documents are plain values in protobuf's JSON form, so REST needs no protobuf.
 """
@@ -20,18 +20,22 @@ ALL_ROUTES = "registry/all"
 # In ``node.metadata``. An Envoy must ask for stable names, as its own configuration may
 # define clusters such as ``shop/0``, which the routes would then no longer use.
 STABLE_NAMES_KEY = "registry_stable_names"
-# In ``node.metadata``: wildcards and ALL_ROUTES also have other datacenters' services.
+# In ``node.metadata``: wildcards and ALL_ROUTES include other datacenters' services.
 REMOTE_SERVICES_KEY = "registry_remote_services"
-# In ``node.metadata``, over gRPC: Envoy's file is from ``registry envoy-config``. It
-# reports, verifies https instances, and retries as the library does. All other clients
-# must keep the routes and clusters of 0.4.0.
+# In ``node.metadata``, over gRPC: this Envoy's config comes from ``registry
+# envoy-config``. Such an Envoy reports its calls, verifies https instances, and retries
+# as our library does. All other clients must keep getting the routes and clusters of
+# 0.4.0.
 OPT_IN_KEY = "registry_envoy_config"
-# Also there: the services that its wildcard stands for, as Envoy cannot name clusters.
+# In ``node.metadata``: the services that this Envoy's wildcard covers. Envoy cannot
+# subscribe to clusters by name.
 SERVICES_KEY = "registry_services"
-# Also there: splits follow ``SPLIT_HEADER``, which this Envoy lets no client set.
+# In ``node.metadata``: splits follow ``SPLIT_HEADER``, which this Envoy lets no client
+# set.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
-# Also there: a call that arrives by HTTP/2 may go on by HTTP/2 to a port with gRPC.
-# That would be wrong for browsers, as many such ports take only gRPC by HTTP/2.
+# In ``node.metadata``: a call that arrives by HTTP/2 may be forwarded by HTTP/2 to a
+# port that serves gRPC. That would be wrong for browsers, as many such ports accept
+# only gRPC over HTTP/2.
 PASSES_HTTP2_KEY = "registry_passes_http2"
 # The runtime layer of ``grpc.ejection_lease``.
 EJECTION_LAYER = "registry/ejections"
@@ -55,36 +59,37 @@ class ResourceType(StrEnum):
 
 
 class Client(Enum):
-    """gRPC rejects or ignores other settings than Envoy does."""
+    """The kind of xDS client. gRPC and Envoy support different settings."""
 
     ENVOY = "envoy"
     GRPC = "grpc"
 
     @classmethod
     def of(cls, user_agent_name: str) -> Client:
-        """Tell them apart by that field of the node, such as ``gRPC Go``."""
+        """Recognize the client by its node's user agent, such as ``gRPC Go``."""
         return cls.GRPC if "grpc" in user_agent_name.lower() else cls.ENVOY
 
 
 @dataclass(frozen=True, slots=True)
 class ClientContext:
-    """What else of a client decides its resources."""
+    """The properties of a client, besides its kind, that affect its resources."""
 
-    # Its ``node.locality.zone``. It matters for endpoints.
+    # The client's ``node.locality.zone``. Affects endpoints.
     zone: str = ""
-    # Over REST: its own cluster for the registry. Empty: ADS. It matters for clusters.
+    # Over REST, the name of the client's own cluster for the registry. Empty with ADS.
+    # Affects clusters.
     rest_cluster: str = ""
-    # Whether an Envoy has set STABLE_NAMES_KEY. It matters for routes and wildcards.
+    # Whether an Envoy has set STABLE_NAMES_KEY. Affects routes and wildcards.
     wants_stable_names: bool = False
-    # Whether it has set REMOTE_SERVICES_KEY. It matters for the same.
+    # Whether it has set REMOTE_SERVICES_KEY. Affects routes and wildcards.
     wants_remote_services: bool = False
-    # Whether it has set OPT_IN_KEY. It matters for all but listeners.
+    # Whether it has set OPT_IN_KEY. Affects everything except listeners.
     has_opted_in: bool = False
-    # Whether it has named services in SERVICES_KEY. It matters for clusters.
+    # Whether it has named services in SERVICES_KEY. Affects clusters.
     is_gateway: bool = False
-    # Whether it has set PASSES_HTTP2_KEY. It matters for clusters.
+    # Whether it has set PASSES_HTTP2_KEY. Affects clusters.
     passes_http2: bool = False
-    # Whether it has set STICKY_SPLITS_KEY. It matters for routes.
+    # Whether it has set STICKY_SPLITS_KEY. Affects routes.
     wants_sticky_splits: bool = False
 
 
@@ -92,7 +97,7 @@ ANY_CALLER = ClientContext()
 
 
 class Listing(NamedTuple):
-    """What of a client decides its routes and wildcards."""
+    """The properties of a client that affect its routes and wildcards."""
 
     has_stable_names: bool
     has_remote_services: bool = False
@@ -107,8 +112,9 @@ class Resource:
     name: str
     # A hash of the content: the same on every replica, and after a restart.
     version: str
-    # If there are several, the document ends with a long list. The first piece ends
-    # with an item of it, the next ones have a comma and more items, the last is END.
+    # The JSON, in pieces. There are several only if the document ends with a long list.
+    # The first piece then ends with an item of that list, the following pieces each
+    # have a comma and more items, and the last piece is END.
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
     # For routes: the clusters that a wildcard must include while a client has them.
     clusters: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
@@ -121,7 +127,7 @@ class Resource:
 
     @property
     def document(self) -> Document:
-        """A new copy. A list in several pieces is an iterator that decodes them."""
+        """A freshly decoded copy. A list in several pieces becomes a lazy iterator."""
         first, *others = self.pieces
         document: Document = orjson.loads(first + END if others else first)
         if others:
@@ -132,7 +138,7 @@ class Resource:
 
 
 def encoded(value: object) -> bytes:
-    """Return JSON to keep. It is a copy, as orjson's own result occupies 4 KiB."""
+    """Encode JSON for caching. Copy it, as orjson's result occupies at least 4 KiB."""
     return bytes(memoryview(orjson.dumps(value)))
 
 

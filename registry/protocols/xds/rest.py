@@ -4,7 +4,7 @@ Envoy reads 304 as "nothing new".
 
 Envoy asks for clusters and for routes in separate requests, even at different replicas,
 and answers 503 while a route names a cluster that it does not have. No replica knows
-what an Envoy has, so time gives the order:
+what an Envoy has, so the order is enforced by delays:
 
     new clusters at once -> routes after a delay -> end of the former clusters
 """
@@ -40,7 +40,8 @@ from registry.state.catalog.outages.callers import EVERYTHING
 from registry.support.bounded_map import BoundedMap
 
 SENT_UNTIL_REJECTED = 3
-# The subscriptions to remember. The one that has had no answer for longest goes first.
+# How many subscriptions are remembered. The one that has gone longest without a
+# response is evicted first.
 MAX_REMEMBERED = 10_000
 _SENDS_REMEMBERED = 12
 
@@ -48,14 +49,15 @@ PREFIX = "/v3/"
 # Envoy lists all its extensions in each request.
 MAX_BODY_BYTES = 512 * 1024
 TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
-# A request is held for this share of its time-out. Without a time-out it is not held.
+# A request is held for this share of its timeout. Without a timeout it is not held.
 HELD_SHARE = 0.8
 MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
-# Enough time for Envoy to get a cluster and then its endpoints. With names by position
-# calls can go astray meanwhile, so only stable names wait longer for a busy Envoy.
+# How long new routes are delayed, so that Envoy can first get a cluster and its
+# endpoints. With positional cluster names, calls can go to the wrong subset during the
+# delay. So only stable names use the longer delay, which allows for a busy Envoy.
 ROUTES_DELAY_S, STABLE_ROUTES_DELAY_S = 0.8, 2.0
 
 _PATHS = {
@@ -70,7 +72,7 @@ _NO_REASON = "unknown: Envoy gives none over REST; see its log"
 
 
 class RestDiscovery:
-    """A wildcard shows a token the services that it may discover."""
+    """Serves xDS over REST. A wildcard covers the services that the token may see."""
 
     def __init__(
         self, context: Context, cache: ResourceCache, rejections: Rejections
@@ -85,7 +87,6 @@ class RestDiscovery:
         self._is_stopping = False
 
     def mount(self) -> Mount:
-        """Return its paths."""
         return Mount(
             prefix=PREFIX,
             routes=[
@@ -133,7 +134,8 @@ class RestDiscovery:
                 is_new = await self._wait_for(due_s, request, answer, until_s)
             headers = await self._reach()
             judge_again(request)
-            if judged_grant(request) is not grant:  # After 304, Envoy asks again.
+            # If it differs, send 304; Envoy asks again.
+            if judged_grant(request) is not grant:
                 is_new &= self._question(request, kind, asked) == question
             if not is_new:
                 return web.Response(status=304, headers=headers)
@@ -148,8 +150,9 @@ class RestDiscovery:
     def _note(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> None:
-        # An Envoy that got all clusters asks for the endpoints of each, also at other
-        # replicas. We recognize it by the time-out that we wrote into its clusters.
+        # An Envoy that got all clusters asks for the endpoints of each, possibly at
+        # other replicas, so those requests say nothing about what it calls. We
+        # recognize them by the timeout that we wrote into its clusters.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy
@@ -165,7 +168,8 @@ class RestDiscovery:
     def _routes_due_s(self, asked: DiscoveryRequest, held_s: float) -> float:
         delay_s = ROUTES_DELAY_S
         if self._cache.has_stable_names(asked.client, asked.caller):
-            # A delay beyond the request's time could starve it while policies change.
+            # A delay longer than the request is held could starve it while policies
+            # keep changing.
             delay_s = max(delay_s, min(STABLE_ROUTES_DELAY_S, held_s))
         return self._cache.former.changed_s + delay_s
 
@@ -174,7 +178,7 @@ class RestDiscovery:
     ) -> bool:
         """Wait until ``due_s`` of the loop's clock. Return False if time runs out."""
         loop = asyncio.get_running_loop()
-        # Another change ends a wait early.
+        # Loop, because another change ends a wait early.
         while (left_s := due_s - loop.time()) > 0:
             now_s = self._context.clock.now_s()
             if now_s >= until_s:
@@ -183,13 +187,16 @@ class RestDiscovery:
         return True
 
     def _is_behind(self, asked: DiscoveryRequest) -> bool:
-        """Envoy asks the replicas in turn, and must not go back and forth in time."""
+        """True if this replica may be behind the version that the client already has.
+
+        Envoy asks the replicas in turn, and must not flip between old and new state.
+        """
         return bool(asked.version) and not self._context.discovery.is_fresh()
 
     def _question(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> Question:
-        """Raises NotPermitted."""
+        """Return the key under which clients share a response. Raises NotPermitted."""
         services = {self._cache.service_of(kind, name) for name in asked.names}
         permit(request, Right.DISCOVER, *sorted(services))
         readable: tuple[str, ...] = ()
@@ -201,14 +208,14 @@ class RestDiscovery:
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
     async def _reach(self) -> dict[str, str]:
-        """Raise unless this replica may answer (I10). Return the answer's headers."""
+        """Raise unless this replica may serve reads (I10). Return the age header."""
         age_ms = (await self._context.reach()).age_ms
         return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 
     async def _wait(
         self, request: web.Request, answer: RestResponse, until_s: float
     ) -> None:
-        """Wait until the answer has another version, or the time is over."""
+        """Wait until the response has another version, or the time is over."""
         wait_s = until_s - self._context.clock.now_s()
         if self._is_stopping:
             wait_s = min(wait_s, LATE_WAIT_S)
@@ -230,7 +237,7 @@ class RestDiscovery:
             self._held -= 1
 
     def _check_leader(self) -> None:
-        """Without a leader no change comes, so let the clients try other replicas."""
+        """Without a leader, wake all requests so that they try other replicas."""
         self._timer = None
         if not self._context.discovery.is_fresh():
             self._answers.wake_all()
@@ -261,22 +268,23 @@ def _error_response(request: Request, error: RegistryError) -> web.Response:
 
 
 class Repeats:
-    """Recognizes that an Envoy rejects an answer: over REST it sends no NACK.
+    """Recognizes that an Envoy rejects a response: over REST it sends no NACK.
 
     Envoy just asks again with the version that it had before. One repeat proves
-    nothing: an answer may be lost, and Envoys may share an id. So the same version must
-    have been sent several times on one connection, without being accepted in between.
-    Only hashes are kept, as clients choose the texts.
+    nothing: a response may be lost, and Envoys may share an id. So the same version
+    must have been sent several times on one connection, without being accepted in
+    between. Only hashes are kept, as clients choose the texts.
     """
 
     def __init__(self) -> None:
-        # By subscription: the connection and both versions of its last answers.
+        # By subscription: a hash for each recent response, of its connection, the
+        # client's version and the version sent.
         self._sent = BoundedMap[int, tuple[int, ...]](MAX_REMEMBERED)
 
     def is_rejected(
         self, request: web.Request, asked: DiscoveryRequest, answer: RestResponse
     ) -> bool:
-        """Take a request. Return True if its client rejects the answer's version."""
+        """True if this request shows that its client rejects the current version."""
         subscription = hash((asked.node_id, answer.question))
         if asked.version == answer.version:
             self._sent.pop(subscription, None)
@@ -291,7 +299,7 @@ class Repeats:
         answer: RestResponse,
         version: str,
     ) -> None:
-        """Note that a version is sent. Only Envoy counts: tools repeat freely."""
+        """Record that a version was sent. Only Envoy counts, as tools repeat freely."""
         if asked.is_envoy:
             subscription = hash((asked.node_id, answer.question))
             sends = (*self._sent.pop(subscription, ()), _send(request, asked, version))

@@ -1,7 +1,7 @@
-"""The answers of REST discovery. Clients with the same question share an answer.
+"""The responses of REST discovery. Clients with the same ``Question`` share one.
 
-An answer is brought up to date service by service, and once for all that wait for it.
-So a change that alters none of its resources wakes no request.
+A response is updated service by service, and once for all requests that wait for it. So
+a change that alters none of its resources wakes no request.
 """
 
 import asyncio
@@ -22,12 +22,12 @@ from registry.protocols.xds.resources import (
     version_of,
 )
 
-# The resources and names in all answers that no request uses. Beyond it, those that
-# were not used for longest are dropped.
+# The most resources and names in all responses that no request is using. Beyond this,
+# the least recently used responses are evicted.
 MAX_IDLE_RESOURCES = 50_000
-# An answer that no client has asked for in this time is dropped with the next request.
+# A response that no client has asked for in this time is dropped with the next request.
 IDLE_S = 60.0
-# A resource or a name in an answer takes about so much memory.
+# The approximate memory of one resource or name in a response.
 _RESOURCE_BYTES = 1_000
 _PIECE_RESOURCES = 50
 _JOINED_BYTES = 256 * 1024
@@ -35,7 +35,7 @@ _JOINED_BYTES = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """All that decides an answer."""
+    """Everything that determines a response."""
 
     kind: ResourceType
     client: Client
@@ -46,7 +46,7 @@ class Question:
 
 
 class RestResponse:
-    """``version`` and ``pieces`` are valid after ``refresh``."""
+    """A shared response. ``version`` and ``pieces`` are valid after ``refresh``."""
 
     def __init__(self, question: Question, cache: ResourceCache) -> None:
         self.question = question
@@ -55,23 +55,24 @@ class RestResponse:
         self.services = {cache.service_of(question.kind, n) for n in question.names}
         self._names: dict[str, list[str]] = {}
         self._resources: dict[str, Resource] = {}
-        # The services that may have changed; None: all.
+        # The services that may have changed. None means all.
         self._stale: set[str] | None = None
         self._lock = asyncio.Lock()
         self._follower: asyncio.Task[None] | None = None
         self._is_rendered = False
         self.version = ""
         self.pieces: Sequence[bytes] = ()
-        # Each request is woken when the version differs from the one that it knows.
+        # The waiting requests, each with the version it knows. A request is woken when
+        # the version differs.
         self.waiting: dict[asyncio.Future[None], str] = {}
 
     @property
     def size(self) -> int:
-        """The number of resources and names in this answer, plus one."""
+        """The number of resources and names in this response, plus one."""
         return 1 + len(self._resources) + len(self.question.names)
 
     def changed(self, services: set[str] | None) -> None:
-        """These services may have changed."""
+        """Mark these services as possibly changed. None means all."""
         if services is None or self._stale is None:
             self._stale = None
         else:
@@ -83,12 +84,12 @@ class RestResponse:
         self.follow()
 
     def follow(self) -> None:
-        """Refresh the answer in the background if it is stale and requests wait."""
+        """Refresh the response in the background if it is stale and requests wait."""
         if self.waiting and self._stale != set() and self._follower is None:
             self._follower = asyncio.create_task(self._follow())
 
     async def refresh(self) -> None:
-        """Take in all changes up to now."""
+        """Apply all changes up to now."""
         async with self._lock:
             stale, self._stale = self._stale, set()
             if stale is not None and not stale:
@@ -171,18 +172,18 @@ class RestResponse:
 
 
 class Answers:
-    """Answers in use are bounded by the number of connections."""
+    """The cache of responses. Those in use are bounded by the number of connections."""
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        # The bound is for idle answers, so an answer in use counts as empty.
+        # The size limit is for idle responses, so a response in use counts as size 0.
         self._answers = Cache(
             MAX_IDLE_RESOURCES,
             keeps_newest=True,
             on_drop=self._dropped,
             unit_bytes=_RESOURCE_BYTES,
         )
-        # Under None: the answers to wildcards.
+        # The responses that depend on each service. Wildcard responses are under None.
         self._by_service: dict[str | None, set[RestResponse]] = {}
         cache.on_change.append(self._changed)
 
@@ -191,7 +192,7 @@ class Answers:
 
     @contextmanager
     def using(self, question: Question) -> Iterator[RestResponse]:
-        """Keep the answer to a question while the block lasts."""
+        """Keep the response to a question while the block lasts."""
         answers, now_s = self._answers, asyncio.get_running_loop().time
         if (answer := answers.get(question)) is None:
             answer = RestResponse(question, self._cache)

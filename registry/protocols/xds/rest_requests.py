@@ -66,7 +66,7 @@ class _SnakeBody(_Body):
 
 @dataclass(frozen=True, slots=True)
 class DiscoveryRequest:
-    """What matters of a request."""
+    """The fields of a request that we use."""
 
     node_id: str
     node_cluster: str
@@ -77,7 +77,8 @@ class DiscoveryRequest:
     is_wildcard: bool
     # The version that the client has accepted last.
     version: str
-    # The nonce of the answer that it rejects, and why; None: it rejects nothing.
+    # The nonce of the response that the client rejects, and its reason. ``rejection``
+    # is None if it rejects nothing.
     nonce: str
     rejection: str | None
 
@@ -121,10 +122,11 @@ def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
 
 
 def _caller(node: _Node, kind: ResourceType, host: str) -> ClientContext:
-    """Only what matters for this kind, so that more clients share an answer."""
+    """Keep only what affects this resource type, so more clients share a response."""
     if kind is ResourceType.ENDPOINTS:
         zone = (node.locality or _Locality()).zone or ""
-        # What is longer is the zone of no instance, also when it is cut.
+        # One character more than the limit, so that a truncated zone still matches no
+        # instance.
         return ClientContext(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
     metadata = node.metadata or {}
     caller = ClientContext(

@@ -1,6 +1,7 @@
-"""Listeners and route configurations: from a call to the cluster that takes it. Pure.
+"""Listeners and route configurations, which map a call to its cluster. No I/O.
 
-gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (retries).
+gRPC gets only the features that it supports: gRFC A28 (matches, splits), A42 (hashing),
+A44 (retries).
 """
 
 from registry.protocols.xds.clusters import ADS
@@ -31,7 +32,8 @@ from registry.state.catalog.policies.policy import (
     attribute_name,
 )
 
-# For a Host that is no service. Envoy's own 404 would look like a service's answer.
+# For a Host that is not a service. Envoy's own 404 would look like a service's
+# response.
 UNKNOWN_HOST: Document = {
     "name": "registry/unknown",
     "domains": ["*"],
@@ -48,14 +50,17 @@ UNKNOWN_HOST: Document = {
 
 # Splits are exact to a thousandth of a percent.
 _WEIGHT_PER_PCT = 1_000
-# gRPC makes no more, and logs an error if it is asked to.
+# gRPC makes at most this many attempts, and logs an error if it is asked for more.
 _MAX_GRPC_ATTEMPTS = 5
-# Envoy draws until a retry has another instance. A dead one has the fewest open calls,
-# so with ``least_connections`` it wins nearly every draw.
+# For a retry, Envoy picks up to this many times to get a different instance. A dead
+# instance has the fewest open calls, so with ``least_connections`` it wins nearly every
+# pick.
 _MAX_DRAWS = 1_000
-# Envoy chooses the priority first, so it may try a zone's only instance twice.
+# One extra attempt: Envoy chooses the priority first, so it may try a zone's only
+# instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
-# A hashed call never changes it. Its own tries must get the dead instance ejected.
+# A hashed call never moves to another priority, so it needs enough attempts to get a
+# dead instance ejected.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
@@ -121,11 +126,13 @@ def virtual_host(
     if is_hashed:
         common["hash_policy"] = [{"header": {"header_name": KEY_HEADER}}]
     if client is Client.GRPC:
-        # It gets no ``timeout_ms``: its only limit, a deadline, would end streams.
+        # gRPC gets no ``timeout_ms``: its only kind of limit is a deadline, which would
+        # end streams.
         retries = [([], _grpc_retries(policy.retry))]
     else:
         retries = _envoy_retries(policy, is_hashed=is_hashed, has_opted_in=has_opted_in)
-        # This limits the whole response, so Envoy's 15 s would end streams.
+        # Turn off the timeout: it covers the whole response, so Envoy's default of 15 s
+        # would end streams.
         common["timeout"] = "0s"
     routes = [
         {
@@ -136,7 +143,7 @@ def virtual_host(
         for methods, retry in retries
     ]
     host: Document = {"name": service, "domains": domains, "routes": routes}
-    if has_opted_in:  # For its reports.
+    if has_opted_in:  # The access log's reports need these fields.
         host["include_request_attempt_count"] = True
         for route in host["routes"]:
             route["name"] = ROUTE_PREFIX + service
@@ -156,7 +163,7 @@ def clusters_in(virtual_hosts: list[Document]) -> set[str]:
 
 
 def with_unreachable(configuration: Document, clusters: set[str]) -> Document:
-    """Add routes to these clusters after a service's last one, which takes any call."""
+    """Append routes to these clusters after the catch-all route, so none matches."""
     (host,) = configuration["virtual_hosts"]
     added = [
         {"match": {"prefix": ""}, "route": {"cluster": name}}
@@ -194,7 +201,11 @@ def _target(route: Route, names: list[str], is_sticky: bool, end: str = "") -> D
 
 
 def _grpc_retries(retry: Retry) -> Document:
-    """No gRPC call is known to be idempotent, and all these errors are UNAVAILABLE."""
+    """Return gRPC's retry policy, if the service's rules allow one.
+
+    No gRPC call is known to be idempotent, and gRPC reports all these errors as
+    UNAVAILABLE.
+    """
     is_wanted = not {"connect_error", "reset", "503", "5xx"}.isdisjoint(retry.on)
     if retry.idempotent_only or retry.attempts == 1 or not is_wanted:
         return {}
@@ -205,7 +216,7 @@ def _grpc_retries(retry: Retry) -> Document:
 def _envoy_retries(
     policy: Policy, *, is_hashed: bool, has_opted_in: bool
 ) -> list[tuple[list[Document], Document]]:
-    """Return pairs of conditions on a request and its retries; the first fit counts."""
+    """Return (header conditions, retry settings) pairs. The first match applies."""
     retry = policy.retry
     attempts = retry.attempts
     errors = list(retry.on)
@@ -219,7 +230,7 @@ def _envoy_retries(
     full = _envoy_retry(attempts, errors, search)
     safe = _envoy_retry(attempts, [e for e in errors if e in NOT_BEGUN], search)
     for one in (full, safe) if policy.timeout_ms else ():
-        # It runs from the end of the request to the response headers.
+        # This timeout runs from the end of the request to the response headers.
         limit = {"per_try_timeout": duration(policy.timeout_ms)}
         one["retry_policy"] = one.get("retry_policy", {}) | limit
     if not retry.idempotent_only or full == safe:
@@ -233,8 +244,9 @@ def _wider_search(policy: Policy) -> Document:
     priority = extension(
         "envoy.retry_priorities.previous_priorities",
         "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
-        # A retry must not skip our instances for a failover. But with 2, Envoy keeps a
-        # priority's number for the next try, when an ejection may have left it empty.
+        # With 2, a retry tries our own instances again before it moves to a failover.
+        # Without a failover use 1, because with 2 Envoy keeps the same priority for the
+        # next try, even if an ejection has left it empty.
         update_frequency=2 if policy.failover else 1,
     )
     return {"host_selection_retry_max_attempts": _MAX_DRAWS, "retry_priority": priority}

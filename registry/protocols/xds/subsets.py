@@ -6,10 +6,11 @@
     shop/1.0/v2,v1,*    the same by its stable name: v2, or else v1, or else any version
     shop/0/+websocket   the same instances as shop/0, for a sticky gateway's WebSockets
 
-A client gets routes and endpoints at different moments, even from different replicas.
-A name by position can mean another subset in each, and then calls go astray. A stable
-name spells out its subsets, so it means the same to every replica under every policy.
-It keeps the position, which names the cluster in Envoy's statistics. Pure.
+A client gets routes and endpoints at different moments, even from different replicas. A
+positional name can mean a different subset in each, and then calls go to the wrong
+instances. A stable name spells out its subsets, so it means the same to every replica
+under every policy. It keeps the position, which names the cluster in Envoy's
+statistics.
 """
 
 import re
@@ -32,13 +33,13 @@ from registry.state.catalog.policies.policy import (
 from registry.state.catalog.policies.subsets import subsets_of
 from registry.support.names.remote_names import SUFFIX_PATTERN
 
-# A subset whose stable name would be longer keeps its name by position.
+# A subset whose stable name would be longer than this keeps its positional name.
 MAX_CLUSTER_CHARS = 1_024
-# Ends the name of a cluster's twin; see ``clusters.for_websockets``.
+# The suffix of a cluster's WebSocket twin; see ``clusters.for_websockets``.
 WEBSOCKET = "/+websocket"
 
 _ALL = Subset()
-# gRPC's C core puts names into JSON without escaping them.
+# Only characters that need no escaping: gRPC's C core puts names into JSON unescaped.
 _WORD = r"(?:\*|[\w.~%-]+|=[\w=-]+)"
 _CLUSTER = re.compile(
     rf"{limits.NAME_PATTERN}{SUFFIX_PATTERN}"
@@ -135,7 +136,7 @@ def _word(subset: Subset) -> str:
 
 def _subset(word: str) -> Subset:
     if word.startswith("="):
-        # A word that a client has made up is read as a version.
+        # A client may send any word. One that cannot be decoded is read as a version.
         with suppress(ValueError, msgspec.DecodeError, RecursionError):
             return msgspec.json.decode(urlsafe_b64decode(word[1:]), type=Subset)
     return _ALL if word == "*" else Subset(version=unquote(word))

@@ -1,4 +1,4 @@
-"""How Envoy calls https instances, if its node has set OPT_IN_KEY. Pure.
+"""How Envoy calls https instances, if its node has set OPT_IN_KEY. No I/O.
 
 Each endpoint chooses TLS by its metadata, so a service may mix both schemes. The
 certificate authorities are a secret in Envoy's own file.
@@ -35,7 +35,11 @@ def require_tls(endpoint: Document, host: str) -> None:
 
 
 async def tls_options(instances: AsyncIterable[Instance]) -> Document:
-    """Return a cluster's fields. Each match costs Envoy a copy of the authorities."""
+    """Return a cluster's TLS fields.
+
+    There are at most two socket matches, as each costs Envoy a copy of the CA
+    certificates.
+    """
     has_names, ips = False, set()
     async for instance in instances:
         if _IP.fullmatch(host := tls_host(instance.registration)):
@@ -48,7 +52,8 @@ async def tls_options(instances: AsyncIterable[Instance]) -> Document:
             _match("name", [], auto_host_sni=True, auto_sni_san_validation=True)
         )
     if ips:
-        # Encoding thousands of separate matchers would stall the loop.
+        # Use one regex, as encoding thousands of separate matchers would stall the
+        # loop.
         regex = "|".join(sorted(ips)).replace(".", r"\.")
         any_ip = {"san_type": "IP_ADDRESS", "matcher": {"safe_regex": {"regex": regex}}}
         matches.append(_match("ip", [any_ip]))

@@ -1,7 +1,7 @@
-"""Takes Envoy's access logs (ALS) as reports. Each worker of an Envoy has one stream.
+"""Receives Envoy's access logs (ALS) as reports. Each Envoy worker has one stream.
 
-Envoy never learns what became of an entry. So a replica counts the entries that it
-drops, and logs each reason once for a caller.
+The protocol cannot tell Envoy that an entry was dropped. So a replica counts the
+entries that it drops, and logs each reason once per caller.
 """
 
 from collections import Counter, defaultdict
@@ -31,10 +31,12 @@ from registry.routing.callers.lookups import PICK, said_name
 from registry.support.names.addresses import NO_INSTANCE, host_port
 from registry.wire.fields import ANY_NAME
 
-# Older calls waited in a buffer, and say nothing about their instances now.
+# Older entries are dropped: they waited in a buffer, and say nothing about the current
+# state of their instances.
 MAX_AGE_S = 10
 MAX_MESSAGE_BYTES = 1024**2
-# Such messages are taken even under overload, so a flood silences no quiet Envoy.
+# Messages up to this size are accepted even under overload, so that a flood from one
+# Envoy does not silence a quiet one.
 SMALL_BYTES = 16 * 1024
 MAX_WARNINGS = 1_000
 _ADVICE = {
@@ -53,7 +55,7 @@ class AccessLogs(OpenStreams["LogStream"]):
         self.lane = shared.context.pacer.lane("access logs")
         self.sums = LogSums(shared.context, self.lane)
         self.entries = Counter(dict.fromkeys(("taken", *_ADVICE), 0))
-        # The size of the messages that are being counted.
+        # The total size of the messages that are being processed.
         self.pending_bytes = 0
         self._warned: set[tuple[str, str]] = set()
 
@@ -74,7 +76,7 @@ class AccessLogs(OpenStreams["LogStream"]):
 
 
 class EnvoyClock:
-    """Tells an Envoy's time by the entry that arrived fastest, as clocks may differ."""
+    """Estimates an Envoy's clock, which may differ from ours, by its fastest entry."""
 
     def __init__(self) -> None:
         self._behind_s = self._late_since_s = inf
@@ -104,7 +106,7 @@ class LogStream:
         self._call = call
         self._wire = wire
         self._began_s = shared.context.clock.now_s()
-        # These come with the first message.
+        # Set from the first message.
         self._access: Access | None = None
         self._said: str | None = None
         self._clock = EnvoyClock()
@@ -169,12 +171,17 @@ class LogStream:
         return found
 
     def _find_label(self, common: Any) -> str:
-        """Name an instance by its cluster and IP address, if it has that host."""
+        """Return a missing label from the cluster and IP address, or "".
+
+        This works only for an instance that is registered with that IP address as its
+        host.
+        """
         catalog, at = self._shared.context.catalog, common.upstream_remote_address
         service = service_in(common.upstream_cluster)
         address = at.socket_address.address, at.socket_address.port_value
         for key in catalog.instances.keys_of(service, *address):
-            # An Envoy without TLS fails at a good https instance.
+            # Skip https instances: an Envoy without TLS fails at them even if they are
+            # healthy.
             if (one := catalog.shown(key)) and not tls_host(one.registration):
                 return f"{service} {host_port(*address)}"
         if catalog.counts(service)[0]:  # Otherwise it is a user's own cluster.
@@ -191,7 +198,8 @@ class LogStream:
             self._drop(len(calls), "not_permitted", service_name=service)
             return
         said, token, address = self._said, access.token_name, self._call.caller.address
-        # Like a pick that finds nothing, such a call can turn its service down.
+        # Like a pick that finds nothing, a call without an instance can mark its
+        # service as down.
         is_missed = calls[-1].instance == NO_INSTANCE
         if is_missed and said is not None and access.allows(service):
             self._shared.context.lookups.note((service, PICK, said, token), address)

@@ -1,20 +1,21 @@
-"""The subscriptions of one stream, and the order of their responses. Pure.
+"""The subscriptions of one stream, and the order of their responses. No I/O.
 
 No route may lead to a cluster that the client cannot use yet, or no longer has:
 
     new clusters -> their endpoints -> ACK of the clusters -> routes -> ACK of these
-    -> end of the former clusters
+    -> removal of the former clusters
 
-1. A wildcard of clusters includes those of all routes that the client has or is about
-   to get. So the order holds even if the catalog changes between two look-ups.
-2. Routes wait until the client has answered for their new clusters. Envoy does so when
-   these have endpoints. A client that never answers loses its stream.
+1. A wildcard subscription to clusters includes the clusters of all routes that the
+   client has or is about to get. So the order holds even if the catalog changes between
+   two lookups.
+2. Routes wait until the client has acknowledged or rejected their new clusters. Envoy
+   does so once the clusters have endpoints. A client that never does loses its stream.
 3. Routes that wait are not looked up again, so further changes cannot starve them.
-4. A client that returns has the routes of an earlier stream, and asks for the types in
-   any order. Its subsets stay until it has our routes. It may never ask for some types,
-   so the caller ends the wait for them by resetting ``is_returning``.
+4. A client that reconnects has the routes of an earlier stream, and asks for the types
+   in any order. Its subset clusters are kept until it has our routes. It may never ask
+   for some types, so the caller ends the wait for them by resetting ``is_returning``.
 
-gRPC has no wildcard: it asks for the clusters of its routes. See ``transitions``.
+gRPC uses no wildcard: it asks for the clusters of its routes. See ``transitions``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -35,7 +36,7 @@ class Conversation[R: Versioned]:
         self._holds_routes = False
 
     def __len__(self) -> int:
-        """Return how many names it keeps in mind."""
+        """Return how many resource names are tracked."""
         return sum(map(len, self.subscriptions.values()))
 
     def of(self, kind: ResourceType) -> Subscription[R]:
@@ -53,7 +54,10 @@ class Conversation[R: Versioned]:
             self._former_subsets |= frozenset(filter(is_subset, names))
 
     def to_look_up(self) -> Iterator[tuple[ResourceType, Subscription[R]]]:
-        """Yield subscriptions. Learn the stale names of each before taking the next."""
+        """Yield the subscriptions.
+
+        Look up each one's stale names before taking the next.
+        """
         for kind in (
             ResourceType.LISTENER,
             ResourceType.ROUTE,
@@ -73,7 +77,7 @@ class Conversation[R: Versioned]:
             yield kind, subscription
 
     def respond(self) -> tuple[ResourceType, Response[R]] | None:
-        """Return the next response. Go through ``to_look_up`` before each call."""
+        """Return the next response. Exhaust ``to_look_up`` before each call."""
         found = self.subscriptions
         for kind in (
             ResourceType.CLUSTER,
@@ -108,7 +112,10 @@ class Conversation[R: Versioned]:
         return self.is_returning and kind not in self.subscriptions
 
     def _clusters_wait(self) -> bool:
-        """Without delta, only a request for endpoints tells which subsets to keep."""
+        """True if clusters must wait for a reconnected client's request for endpoints.
+
+        Without delta xDS, only that request reveals which subset clusters to keep.
+        """
         is_wildcard = self.subscriptions[ResourceType.CLUSTER].is_wildcard
         return (
             is_wildcard

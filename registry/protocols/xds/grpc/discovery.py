@@ -1,9 +1,9 @@
-"""Runs xDS over gRPC, and closes its port now and then while this replica is cut off.
+"""Runs xDS over gRPC, and closes its port periodically while partitioned.
 
-Ending the streams of the clients is not enough to send them elsewhere: gRPC keeps its
-connection, and for a new one takes the first address that accepts it. The port cannot
-stay closed either. If no replica has a leader, a client that starts needs the last
-known state.
+Ending the clients' streams is not enough to send them to another replica: gRPC keeps
+its connection, and for a new connection takes the first address that accepts. The port
+cannot stay closed either: if no replica has a leader, a client that starts needs the
+last known state.
 """
 
 import asyncio
@@ -36,7 +36,8 @@ class GrpcDiscovery:
         self.pool = Pool(max_connections, has_tls=context.certificates is not None)
         self._shared = Shared(context, cache, rejections, bounds or Bounds(), self.pool)
         self.streams = Streams(self._shared)
-        # Each stream of logs has its own connection. Discovery keeps the other half.
+        # Each access log stream has its own connection. Half of the connections are
+        # left for discovery.
         self.logs = AccessLogs(self._shared, max_connections // 2)
         self.server = Server(self.streams, self.logs, context.certificates)
         cache.on_change.append(self.streams.changed)
@@ -65,10 +66,10 @@ class GrpcDiscovery:
         self.logs.stop()
 
     async def run_pauses(self) -> None:
-        """Close the port now and then while clients should leave, until cancelled."""
+        """Close the port periodically while this replica is stale. Runs forever."""
         bounds = self._shared.bounds
         while True:
-            await self._until_useless()
+            await self._until_stale()
             log.warning("Sending xDS clients to other replicas")
             while self._shared.is_cut_off() or not self._is_caught_up():
                 await self._pause()
@@ -77,7 +78,7 @@ class GrpcDiscovery:
     def _is_caught_up(self) -> bool:
         return self._shared.context.view().caught_up
 
-    async def _until_useless(self) -> None:
+    async def _until_stale(self) -> None:
         shared = self._shared
         behind_s = 0.0
         while behind_s <= shared.bounds.silence_s:

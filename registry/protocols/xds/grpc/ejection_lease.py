@@ -1,8 +1,9 @@
-"""Suspends Envoy's ejections by failure rate while the breakers get its reports. Pure.
+"""Suspends Envoy's ejection by failure rate while the breakers get its reports.
 
-At a quiet service, a stranger's failures can be all calls of an interval. But without
-the registry, only that rate finds a failing instance. So a runtime layer (RTDS) turns
-it off, and Envoy drops the layer unless a replica renews it.
+At a quiet service, one outside client's failures can be all the calls of an interval,
+and would get a healthy instance ejected. But while the registry is down, only the
+failure rate finds a failing instance. So a runtime layer (RTDS) turns that ejection
+off, and Envoy drops the layer unless a replica renews it.
 """
 
 from functools import cache

@@ -1,7 +1,8 @@
 """Turns resources into protobuf, once for all streams.
 
-Two encoded messages in a row are one message with the fields of both. So a response is
-a header and the bytes of its resources, and a list of endpoints is the bytes of each.
+Concatenating two encoded messages yields one message with the fields of both. So a
+response is a header and the bytes of its resources, and a list of endpoints is the
+concatenation of their bytes.
 """
 
 import asyncio
@@ -45,12 +46,13 @@ for _extension in (
 ):
     importlib.import_module(f"envoy.extensions.{_extension}")
 
-# The bytes of each item of a long list, by its JSON. The next version reuses most.
+# The encoded bytes of each item of a long list, by its JSON. The next version of the
+# resource reuses most of them.
 Pieces = dict[bytes, bytes]
 
 
 class Encoded:
-    """One version of a resource, as a part of the responses of either variant."""
+    """One version of a resource, encoded for state-of-the-world or delta responses."""
 
     def __init__(
         self, kind: ResourceType, resource: Resource, value: bytes, pieces: Pieces
@@ -74,7 +76,7 @@ class Encoded:
 
 
 class Encoder:
-    """Keeps a version of a resource for as long as a stream has it."""
+    """Encodes resources, and caches each version for as long as a stream holds it."""
 
     def __init__(self, lane: Lane) -> None:
         self._lane = lane
@@ -84,7 +86,8 @@ class Encoder:
         self._newest: WeakValueDictionary[tuple[ResourceType, str], Encoded] = (
             WeakValueDictionary()
         )
-        # Streams that need the same large resource wait for the first one.
+        # The encodings in progress. Other streams that need the same resource wait for
+        # them.
         self._building: dict[tuple[ResourceType, str, str], asyncio.Event] = {}
 
     async def encode(self, kind: ResourceType, resource: Resource) -> Encoded:
@@ -107,7 +110,7 @@ class Encoder:
         pieces: Pieces = {}
 
         async def fill(message: Any, document: Mapping[str, Any], field: str) -> None:
-            # Item by item: ParseDict takes 0.1 ms for an endpoint.
+            # Parse item by item, with pauses: ParseDict takes 0.1 ms per endpoint.
             ParseDict(_without(document, field), message)
             for item in document.get(field, ()):
                 await self._lane.pause()
@@ -132,7 +135,10 @@ class Encoder:
 def response_bytes(
     kind: ResourceType, response: Response[Encoded], version: str, *, is_delta: bool
 ) -> bytes:
-    """``version`` is the catalog's index. Clients go by the content."""
+    """Encode a response.
+
+    ``version`` is the catalog's index; clients compare content.
+    """
     common = {"type_url": kind.value, "nonce": response.nonce}
     resources = response.resources.values()
     if is_delta:

@@ -1,15 +1,17 @@
-"""Whether an instance is to blame for a bad call through Envoy. Pure.
+"""Decides whether an instance is to blame for a bad call through Envoy. No I/O.
 
-At the edge, strangers choose the path, the routing key, and when to give up. So:
+At the edge, untrusted clients choose the path, the routing key, and when to give up.
+So:
 
-1. A given-up call has hung only if its instance has answered nobody meanwhile, and it
-   waited far longer than successes of the *same path* take.
-2. A path that has never worked, while others do, shows nothing about an instance.
-3. If keys choose the instance, its peers get other calls and cannot clear it. Then bad
-   calls count only once its good calls have stopped.
-4. Failures that only one client has, while another one succeeds, are its own fault.
+1. An abandoned call counts as hung only if its instance has answered no other call
+   meanwhile, and the call waited far longer than successes on the *same path* take.
+2. A path that has never worked, while others do, says nothing about an instance.
+3. If routing keys choose the instance, its peers get different calls, so a comparison
+   with them cannot excuse it. Then bad calls count only once its good calls have
+   stopped.
+4. Failures that only one client has, while another succeeds, are that client's fault.
 
-Paths that differ only in ids are one path. Only their hashes are kept.
+Paths that differ only in ids count as one path. Only their hashes are kept.
 """
 
 from math import inf
@@ -22,19 +24,21 @@ from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
 from registry.wire.traffic import InstanceTraffic
 
-# All further paths of a service count as one, as its ids may have no digits.
+# Beyond MAX_PATHS, all further paths of a service count as one. That happens if its ids
+# have no digits, and so are not recognized.
 MAX_PATHS, _OTHER_PATHS = 64, 0
 MAX_INSTANCES = 10_000
-# Learning a path is costly, so only so many successes of each second are used.
+# Learning a path is costly, so at most this many successes per second are used.
 LEARNED_PER_S = 32
-# The shortest wait that counts for a service that has had no success at all.
+# If a service has had no success at all, a call must wait this long to count as hung.
 UNKNOWN_S = 2.5
-# How long a success excuses other paths and slow calls.
+# How long a success excuses failures on other paths, and slow calls.
 WORKS_FOR_S = 60.0
-# It excuses failures with chosen keys for so many gaps between successes, or this time.
+# A success excuses failures with client-chosen routing keys for GAPS times the gap
+# between successes, and for at least MIN_WORKS_FOR_S.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
-# A path takes about so much memory, and an instance.
+# The approximate memory of one path, and of one instance.
 PATH_BYTES, INSTANCE_BYTES = 2_200, 1_000
 
 
@@ -43,7 +47,7 @@ class _Clients(Struct, gc=False):
 
     failed_by: int = 0
     passed_by: int = 0
-    # Until when the successes of these two count.
+    # Until when the success of the last client counts, and that of the one before.
     until_s: float = -inf
     former_until_s: float = -inf
 
@@ -59,10 +63,11 @@ class _Clients(Struct, gc=False):
 
 
 class _Instance(Struct, gc=False):
-    # Its last success, and the last one that was quick.
+    # The times of the instance's last success, and of its last success that was not
+    # slow.
     passed_s: float = -inf
     quick_s: float = -inf
-    # Until then, failures with chosen keys do not count.
+    # Until this time, failures with client-chosen routing keys are excused.
     works_until_s: float = -inf
     clients: _Clients = field(default_factory=_Clients)
     quotas: Quotas = field(default_factory=Quotas)
@@ -86,24 +91,24 @@ class Blame:
         return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
 
     def needs_traffic(self, now_s: float) -> bool:
-        """True if it knows no path, as after a restart, and ``learn`` is due."""
+        """True if no path is known, as after a restart, and ``learn`` is due."""
         return not self._paths and now_s >= self._asked_s + ASK_EVERY_S
 
     def learn(self, traffic: list[InstanceTraffic], now_s: float) -> None:
-        """Take the last minute's calls through all replicas."""
+        """Learn from the last minute's cluster-wide calls if the service works."""
         self._is_working = any(i.calls > i.errors + i.given_up for i in traffic)
         self._asked_s = now_s
 
     def works_elsewhere(self) -> bool:
         """True if no path can be judged, but the service works for others.
 
-        It holds for all instances alike. Excusing only those with known successes would
+        This excuses all instances alike. Excusing only those with known successes would
         make the others stand out.
         """
         return not self._paths and self._is_working
 
     def passed(self, call: LoggedCall, now_s: float, *, is_slow: bool) -> None:
-        """Note a complete response that was no failure."""
+        """Record a complete response that was not a failure."""
         if (one := self._instances.get(call.instance)) is None:
             if len(self._instances) >= MAX_INSTANCES:
                 del self._instances[next(iter(self._instances))]
@@ -116,7 +121,7 @@ class Blame:
         if not is_slow:
             one.quick_s = now_s
         if call.status >= FIRST_ERROR_STATUS:
-            return  # Any path can be refused quickly.
+            return  # An error status teaches nothing: any path can be refused quickly.
         self._passed_s = now_s
         self._clients.passed(call.client, now_s + WORKS_FOR_S)
         one.clients.passed(call.client, one.works_until_s)
@@ -129,7 +134,7 @@ class Blame:
             self._paths[path].passed("", call.waited_s)
 
     def has_hung(self, call: LoggedCall, now_s: float) -> bool:
-        """Judge a call whose response was not complete."""
+        """True if a call whose response was not complete counts as hung."""
         waited_s, passed_s = call.waited_s, self._of(call).passed_s
         if waited_s < ALONE_S or passed_s > now_s - waited_s:
             return False
@@ -145,7 +150,7 @@ class Blame:
         )
 
     def failed(self, call: LoggedCall, now_s: float) -> None:
-        """Note a failure, and set its excuses."""
+        """Record a failure, and mark it if it is excused or its client's fault."""
         is_bad = self._is_bad_path(call, now_s)
         is_alone_here = self._of(call).clients.fails_alone(call.client, now_s)
         call.is_excused = is_bad or is_alone_here or self.works_elsewhere()
@@ -158,16 +163,19 @@ class Blame:
         return call.outcome == "timeout" or now_s - self._passed_s < WORKS_FOR_S
 
     def serves_others(self, call: LoggedCall, now_s: float) -> bool:
-        """True if a failure with a chosen key is no reason to eject its instance."""
+        """True if a failure with a client-chosen key must not eject the instance."""
         is_strange = bool(self._paths) and self._path_of(call) not in self._paths
         return is_strange or now_s < self._of(call).works_until_s
 
     def is_quick(self, call: LoggedCall, now_s: float) -> bool:
-        """True if the call's instance has responded quickly of late."""
+        """True if the call's instance has recently responded quickly."""
         return now_s - self._of(call).quick_s < WORKS_FOR_S
 
     def apply_quota(self, call: LoggedCall, now_s: float) -> None:
-        """Mark a surplus call. Like a retry, it is left out of the comparison."""
+        """Mark a call that exceeds its client's quota.
+
+        Like a retry, it is not compared.
+        """
         if not call.retry and not self._of(call).quotas.admits(call.key_hash, now_s):
             call.retry = call.is_surplus = True
 

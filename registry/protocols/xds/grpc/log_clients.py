@@ -1,8 +1,9 @@
-"""Keeps one client of a sticky route from deciding a release. Pure.
+"""Keeps a single client of a sticky route from deciding a canary release. No I/O.
 
-A stranger can collect cookies that all lead to one version. So:
+An untrusted client can collect cookies that all lead to one version. So:
 
-1. A call is reported with its client as its key. One key never proves a version worse.
+1. A call is reported with its client's address as its routing key. A single key never
+   proves a version worse.
 2. A client's calls beyond its quota are not compared. A flood of good calls could
    otherwise hide a version's faults, or make the other version look bad.
 """
@@ -13,15 +14,15 @@ from statistics import median_low
 
 from registry.selection.results import GROUPS, key_hash_of
 
-# A quota is this multiple of the median client's calls, plus the free calls.
+# A client's quota is FACTOR times the median client's calls, plus FREE_CALLS.
 FACTOR, FREE_CALLS = 2, 5
 HALF_LIFE_S = 30
-# One person can have all addresses of a /48.
+# IPv6 clients are grouped by /48, because one person can own a whole /48.
 _NETWORK_BYTES = 6
 
 
 def key_hash_of_client(address: str) -> int:
-    """Return the group of an IPv4 address, or of an IPv6 address's network."""
+    """Return the hash bucket of an IPv4 address, or of an IPv6 address's network."""
     if ":" in address:
         with suppress(OSError, ValueError):
             address = inet_pton(AF_INET6, address)[:_NETWORK_BYTES].hex()
@@ -29,7 +30,7 @@ def key_hash_of_client(address: str) -> int:
 
 
 class Quotas:
-    """The recently compared calls of one instance, by the groups of their clients."""
+    """Counts one instance's recently compared calls, by their clients' hash buckets."""
 
     __slots__ = ("_counts", "_period")
 

@@ -1,18 +1,18 @@
-"""What an entry of Envoy's access log says about a call. Pure.
+"""Turns an entry of Envoy's access log into the outcome of a call. No I/O.
 
-At the edge, strangers decide how fast a request is sent and its answer is read. An
-instance that loses patience with them has not failed. So:
+At the edge, untrusted clients decide how fast a request is sent and its response is
+read. An instance that times out such a client has not failed. So:
 
-1. The latency is the time from the end of the request to the head of the answer.
-2. While the request is incomplete, only a failed connection or a prompt answer can be a
-   failure. The requests of WebSockets and gRPC streams are incomplete, too.
-3. A broken answer is a failure only if it breaks promptly.
-4. Other bad ends are suspect. They count only when versions are compared, as slow
+1. The latency is the time from the end of the request to the response headers.
+2. While the request is incomplete, only a failed connection or a prompt response can be
+   a failure. The requests of WebSockets and gRPC streams count as incomplete, too.
+3. A response that breaks off is a failure only if it does so promptly.
+4. Other bad outcomes are "suspect". They count only when versions are compared, as slow
    callers hit all versions alike.
-5. A call that was given up has waited for its instance only if the request was
-   complete, and too little of the response had come for a slow reader to hold it up.
+5. An abandoned call counts as having waited for its instance only if the request was
+   complete, and too little of the response had arrived for a slow reader to block it.
 
-Entries have paths, queries and keys. Never log them.
+Entries contain paths, queries and routing keys. Never log them.
 """
 
 from collections.abc import Callable
@@ -40,14 +40,15 @@ from registry.support.names.addresses import NO_INSTANCE
 # The outcome of a call that hangs, or whose caller may have made it fail.
 SUSPECT = "suspect"
 PROMPT_MS = 1_000.0
-# Envoy may stop reading a response once so much of it waits for the caller.
+# Envoy may stop reading a response once this much of it is buffered for the caller.
 BUFFER_BYTES = 32_000
 _UPGRADED = 101
 _MAX_PATH_CHARS = 128
 _MAX_LABEL_CHARS = 1_024
-# Calls that share their names are faster to group and to keep.
+# Cached so that calls share their name strings, which makes them faster to group and
+# smaller to keep.
 _parts = lru_cache(1_024)(str.partition)
-# All other flags are the trouble of Envoy or of its caller.
+# The response flags that blame the instance. All other flags blame Envoy or its caller.
 _FAILURES = {
     "upstream_connection_failure": "connect_error",
     "upstream_request_timeout": "timeout",
@@ -55,7 +56,8 @@ _FAILURES = {
     "upstream_connection_termination": "reset",
     "upstream_protocol_error": "reset",
 }
-# As in google/rpc/code.proto, but UNIMPLEMENTED (12) is 404: any caller can cause it.
+# Maps gRPC codes to HTTP statuses as in google/rpc/code.proto, except that
+# UNIMPLEMENTED (12) is 404, because any caller can cause it.
 _HTTP_STATUSES = {
     "0": 200, "1": 499, "2": 500, "3": 400, "4": 504, "5": 404, "6": 409, "7": 403,
     "8": 429, "9": 400, "10": 409, "11": 400, "12": 404, "13": 500, "14": 503,
@@ -64,7 +66,7 @@ _HTTP_STATUSES = {
 
 
 class LoggedCall(Struct, gc=False):
-    """One call. A ``Report`` takes far longer to build."""
+    """One logged call. It is far cheaper to build than a ``Report``."""
 
     service: str
     instance: str
@@ -75,22 +77,24 @@ class LoggedCall(Struct, gc=False):
     key_hash: int = 0
     method: int = 0
     path: str = ""
-    # A hash of the address that a gateway has seen.
+    # A hash of the client address that a gateway has seen.
     client: int = 0
-    # Its key has also chosen its version. A surplus call exceeds its client's quota.
+    # `is_sticky`: the routing key also chose the version. `is_surplus`: the call
+    # exceeds its client's quota.
     is_sticky: bool = False
     is_surplus: bool = False
     # True if the response had not ended, and nothing had broken it.
     is_unfinished: bool = False
-    # How long it waited for the whole response; 0 if its caller may be the cause.
+    # How long the call waited for the whole response. 0 if its caller may be the cause.
     waited_s: float = 0.0
-    # For a failure: breakers ignore it, and pages do not blame the service.
+    # For failures. Breakers ignore an excused one, and alerts do not blame the service
+    # for a client's fault.
     is_excused: bool = False
     is_clients_fault: bool = False
 
 
 def logged_s(entry: Any) -> int:
-    """Return about when Envoy wrote the entry, or the first one of a call in flight."""
+    """Estimate when Envoy wrote the entry. For a call in flight, its first entry."""
     common = entry.common_properties
     took_s = IN_FLIGHT_S if is_in_flight(entry) else common.duration.seconds
     return int(common.start_time.seconds + took_s)
@@ -104,9 +108,10 @@ def is_in_flight(entry: Any) -> bool:
 def call_in(
     entry: Any, now_s: float, find_label: Callable[[Any], str] = lambda _: ""
 ) -> LoggedCall | None:
-    """Return the call in an ``HTTPAccessLogEntry``; None if it says nothing.
+    """Return the call in an ``HTTPAccessLogEntry``, or None if it does not count.
 
-    ``now_s`` is Envoy's time. ``find_label`` gets the properties that lack a label.
+    ``now_s`` is Envoy's time. ``find_label`` is called with the entry's common
+    properties if they lack a label.
     """
     common = entry.common_properties
     kind = common.access_log_type
@@ -120,13 +125,13 @@ def call_in(
         return None
     if kind == UpstreamPeriodic:
         if not label or abs(now_s - logged_s(entry)) >= IN_FLIGHT_S / 2:
-            return None  # Only its first entry counts.
+            return None  # A call in flight counts only once.
         common.duration.seconds = IN_FLIGHT_S
     status, duration = _status(entry.response), common.duration
     took_s, has_flags = duration.seconds, common.HasField("response_flags")
     if took_s or not status or has_flags:
         outcome, waited_ms = _result(common, status)
-    else:  # The same for the usual call. Reading fields is most of our work.
+    else:  # A shortcut of ``_result`` for the usual call, as reading fields is costly.
         until_ns = common.time_to_first_upstream_rx_byte.nanos
         waited_ns = until_ns - common.time_to_last_upstream_tx_byte.nanos
         outcome = "success"
@@ -139,7 +144,7 @@ def call_in(
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic and not status:
         outcome = SUSPECT
-    elif took_s > IN_FLIGHT_S and label:  # It has counted in flight.
+    elif took_s > IN_FLIGHT_S and label:  # It was already counted while in flight.
         is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
         if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
@@ -186,7 +191,7 @@ def _status(response: Any) -> int:
 
 
 def _result(common: Any, status: int) -> tuple[str, float]:
-    """Return the outcome, empty if the call does not count, and the latency in ms."""
+    """Return the outcome ("" if the call does not count), and the latency in ms."""
     until_ms = _ms(common.time_to_first_upstream_rx_byte if status else common.duration)
     sent_ms = _ms(common.time_to_last_upstream_tx_byte)
     outcome = "success" if status else "cancelled"
@@ -210,7 +215,11 @@ def _result(common: Any, status: int) -> tuple[str, float]:
 
 
 def _refused_too_early(common: Any) -> bool:
-    """A new https endpoint may reach Envoy before its cluster lists the address."""
+    """True if Envoy refused a certificate only because its cluster was out of date.
+
+    A new https endpoint may reach Envoy before its cluster lists the address as a valid
+    name.
+    """
     names = common.upstream_transport_failure_reason.partition("SANs are [")[2]
     host = common.custom_tags[LABEL].partition(" ")[2].rpartition(":")[0].strip("[]")
     return bool(names) and host in names.partition("]")[0].split(", ")

@@ -1,8 +1,9 @@
-"""Turns logged calls into reports. Most calls are summed, which costs far less.
+"""Turns logged calls into reports. Most calls are aggregated, which costs far less.
 
-A sum has no order, and waits for its round. So a failure is reported at once, after the
-sum of its instance, unless it is alone among many good calls, or the breaker has just
-got many others.
+An aggregate ("sum") loses the order of its calls, and is sent only once per round. So a
+failure is reported at once, right after its instance's sum. The exceptions are an
+isolated failure among many good calls, and one after the breaker has just got many
+others.
 """
 
 import asyncio
@@ -26,16 +27,17 @@ from registry.selection.results import (
 from registry.support.names.addresses import NO_INSTANCE
 
 ROUND_S = 2.0
-# A sum has at most so many latencies and calls.
+# The most latencies that a sum samples, and the most calls that it covers.
 SAMPLE, MAX_CALLS = 16, 1_000
-# For one instance and round: after so many failures, the others are summed.
+# The most failures per instance and round that are reported singly. The rest are
+# summed.
 MAX_SINGLES = 16
 _HUNG = "hung"
 MAX_BLAME_BYTES = 16 * 1024**2
 
-# Its own name (None: it is no caller), its token's name, and its address.
+# An Envoy's declared name (None if it is only an observer), token name and address.
 Envoy = tuple[str | None, str, str]
-# With a service and an instance.
+# The Envoy, the service and the instance.
 _Key = tuple[Envoy, str, str]
 
 
@@ -50,7 +52,7 @@ class LogSums:
         )
 
     async def add(self, envoy: Envoy, service: str, calls: list[LoggedCall]) -> None:
-        """Take calls to one service, in the order of their ends."""
+        """Add calls to one service, in the order in which they ended."""
         context = self._context
         policy = context.catalog.policies.in_force(service)
         now_s = context.clock.now_s()
@@ -88,10 +90,10 @@ class LogSums:
                     blame.failed(call, now_s)
                     call.is_excused |= is_chosen and blame.serves_others(call, now_s)
                 is_enough = call.is_excused or self._singles[key] >= MAX_SINGLES
-                can_wait = is_enough or _ends_well(kept)
+                can_wait = is_enough or _recent_all_passed(kept)
             elif meaning in PASSED:
                 is_slow = call.latency_ms > settings.slow_ms
-                # A sum has no slow calls.
+                # Slow calls are reported singly, as a sum cannot mark a call as slow.
                 can_wait = not is_slow or (is_chosen and blame.is_quick(call, now_s))
                 if not call.is_unfinished:
                     blame.passed(call, now_s, is_slow=is_slow)
@@ -118,7 +120,8 @@ class LogSums:
         calls, in_a_row = self._kept.pop(key, []), []
         while calls and calls[-1].outcome != "success":
             in_a_row.append(calls.pop())
-        # A sum's latencies stand for all its calls, so surplus calls need their own.
+        # A sum's sampled latencies represent all its calls, so surplus calls need a sum
+        # of their own.
         surplus = [call for call in calls if call.is_surplus]
         others = [call for call in calls if not call.is_surplus]
         for some in filter(None, (surplus, others, in_a_row)):
@@ -132,7 +135,7 @@ class LogSums:
         )
 
 
-def _ends_well(calls: list[LoggedCall]) -> bool:
+def _recent_all_passed(calls: list[LoggedCall]) -> bool:
     return [call.outcome for call in calls[-SAMPLE:]].count("success") == SAMPLE
 
 

@@ -1,7 +1,8 @@
-"""The connections and the memory that the streams of both kinds take, by user.
+"""Tracks the connections and memory of discovery and access log streams, by user.
 
-gRPC does not tell of a connection without a stream, and cannot be told to close one. So
-only streams are refused and ended, and gRPC closes a connection soon after its last.
+gRPC does not report a connection that has no stream, and cannot be told to close one.
+So we refuse and end only streams, and gRPC closes a connection soon after its last
+stream.
 """
 
 import asyncio
@@ -17,9 +18,10 @@ from registry.http.watchers import MEMORY_SHARE
 from registry.limits.budgets.holdings import Holdings, refusal
 from registry.wire.limits import LimitUse
 
-# Measured: a connection without and with TLS, a stream, and a name that it follows.
+# Measured sizes of a plain connection, a TLS connection, a stream, and a subscribed
+# name.
 PLAIN_BYTES, TLS_BYTES, STREAM_BYTES, NAME_BYTES = 20_000, 58_000, 36_000, 300
-# A user with so little never loses a stream to make room.
+# A user that holds at most this much never loses a stream to make room.
 LIGHT_BYTES = FEW_CONNECTIONS * (TLS_BYTES + STREAM_BYTES)
 # A connection without a stream stays for up to this long.
 LINGERS_S = 2.0
@@ -35,17 +37,19 @@ class Peer(NamedTuple):
 
 
 class Pool:
-    """``ConnectionMemory`` tells it how much fits."""
+    """The connection and memory limits of xDS. ``ConnectionMemory`` calls ``shed``."""
 
     def __init__(self, max_connections: int, *, has_tls: bool) -> None:
         self._max_connections = max_connections
         self._connection_bytes = TLS_BYTES if has_tls else PLAIN_BYTES
-        # A connection counts for the first token that it shows, else for its address.
+        # A connection counts towards the first token that it shows, or else its
+        # address.
         self.connections: Holdings[Peer] = Holdings()
         # Estimated bytes, by stream.
         self.memory: Holdings[object] = Holdings()
-        # The bytes of young connections. A user that opens them fast is refused earlier
-        # by this much, as its refused ones will take as much while they linger.
+        # The bytes of recently opened connections. A user that opens connections fast
+        # is refused earlier by this amount, as its refused connections will take as
+        # much while they linger.
         self._young: Holdings[Peer] = Holdings()
         # 0 until the memory is measured.
         self._max_bytes = 0
@@ -56,7 +60,10 @@ class Pool:
     def holding(
         self, stream: object, peer: Peer, end: Callable[[RegistryError], None]
     ) -> Iterator[None]:
-        """Let a stream ``claim`` while the block lasts. ``end`` must end it."""
+        """Register a stream during the block, so that it can ``claim``.
+
+        ``end`` ends it.
+        """
         self._streams[stream] = peer, end
         self._counts[peer] += 1
         try:
@@ -79,7 +86,8 @@ class Pool:
             if why := self.connections.refusal(user, limit):
                 raise _refused(f"this replica has {limit} xDS connections", why)
             self.connections.put(user, peer)
-        # The first claim is for the address, which light users may share with a leak.
+        # Never refuse a stream's first claim: it is under the address, which light
+        # users may share with a leaking client.
         may_refuse = self._max_bytes and self.memory.user_of(stream)
         before = self.memory.held_by(user)
         share_bytes = self._connection_bytes // self._counts[peer]
@@ -108,7 +116,8 @@ class Pool:
             _, end = self._streams[stream]
             end(_refused(_MEMORY_FULL, "this client holds the most of them"))
             yield
-        # Only now, or light users would find the reserve used up meanwhile.
+        # Lower the limit only now, or light users would find the reserve used up while
+        # shedding.
         self._max_bytes = int(MEMORY_SHARE * fitting_bytes)
 
     def uses(self) -> Iterator[LimitUse]:

@@ -27,7 +27,8 @@ from registry.support.names.addresses import canonical_host
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MAX_REQUEST_BYTES = 4 * 1024 * 1024
 STOP_WITHIN_S = 1.0
-# With streams that were cut off: gRPC keeps them until their client has read the end.
+# This includes streams that we have ended: gRPC keeps them until their client has read
+# the end.
 MAX_CALLS = 20_000
 OPTIONS = {
     # Otherwise two replicas could share the port, and each would get half the clients.
@@ -36,22 +37,25 @@ OPTIONS = {
     # Otherwise gRPC buffers megabytes for each stream that sends faster than we read.
     "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
-    # A refused client must not keep its connection. gRPC waits once or twice as long.
+    # A refused client must not keep its connection. gRPC takes up to twice this time.
     "grpc.max_connection_idle_ms": int(1_000 * LINGERS_S / 2),
     # Open streams go on, but the next one needs a new connection, which a load balancer
     # may give to another replica. gRPC varies this time by a tenth.
     "grpc.max_connection_age_ms": int(1_000 * MAX_AGE_S * 0.8),
-    # After a restart all clients come at once. By default 1,000 of them may wait.
+    # After a restart, all clients connect at once. By default only 1,000 of them may
+    # wait.
     "grpc.server.max_pending_requests": MAX_CALLS,
     "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,
-    # By default they are cancelled after 30 s, and each costs another handshake.
+    # By default, waiting calls are cancelled after 30 s, and each retry costs another
+    # handshake.
     "grpc.server_max_unrequested_time_in_server": 300,
     # Finds clients that have vanished.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,
     "grpc.http2.ping_timeout_ms": 20_000,
     "grpc.http2.max_pings_without_data": 0,
-    # By default a client that pings more often than every five minutes is cut off.
+    # By default, a client that pings more often than every five minutes is
+    # disconnected.
     "grpc.keepalive_permit_without_calls": 1,
     "grpc.http2.min_ping_interval_without_data_ms": 500,
 }
@@ -65,7 +69,7 @@ _SERVICES = (
     ("route.v3.RouteDiscoveryService", "Routes", ResourceType.ROUTE),
 )
 _LOG_SERVICE = "accesslog.v3.AccessLogService"
-# By the status of HTTP.
+# gRPC status codes by HTTP status.
 _CODES = {
     400: grpc.StatusCode.INVALID_ARGUMENT,
     401: grpc.StatusCode.UNAUTHENTICATED,
@@ -116,7 +120,7 @@ class Server:
     async def _open(self, where: Address, max_connections: int) -> int:
         with listening.explained(where, VARIABLE, usual_port=18000):
             family, address = await listening.look_up(where)
-            # gRPC does not say why it cannot bind.
+            # Try the bind ourselves, because gRPC does not say why it cannot bind.
             with socket.socket(family) as trial:
                 trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 trial.bind(address)
@@ -180,8 +184,8 @@ class Server:
             authorization=sent.get("x-registry-token") or sent.get("authorization", ""),
         )
         try:
-            # Otherwise they go with the first response, and if that one is stuck, gRPC
-            # tries to send them again with the status, and fails.
+            # Send the headers now. Otherwise they go with the first response, and if
+            # that is stuck, gRPC tries to send them again with the status, and fails.
             await context.send_initial_metadata(())
             await streams.serve(call, context)
         except RegistryError as error:
@@ -199,7 +203,7 @@ class Server:
 
 
 def _caller(context: Any) -> ConnectionPeer:
-    """A peer is written as ``ipv4:10.0.0.1:4711`` or ``ipv6:%5B::1%5D:4711``."""
+    """Parse gRPC's peer, such as ``ipv4:10.0.0.1:4711`` or ``ipv6:%5B::1%5D:4711``."""
     host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
     known = context.auth_context()
     names = [*known.get("peer_dns", ()), *known.get("peer_uri", ())]
@@ -209,7 +213,10 @@ def _caller(context: Any) -> ConnectionPeer:
 
 
 def _tls(certificates: Certificates) -> Any:
-    """gRPC cannot make the certificates of clients optional, as the HTTP port does."""
+    """Return the TLS credentials, which pick up renewed certificates.
+
+    Unlike the HTTP port, gRPC cannot make client certificates optional.
+    """
     in_use = certificates.pem
 
     def renewed() -> Any:

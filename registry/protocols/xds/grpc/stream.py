@@ -68,9 +68,10 @@ _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
 # A larger response counts as the stream's memory until the client has read it.
 _SMALL_RESPONSE_BYTES = 16 * 1024
-# A request notes so many look-ups. The reporter finds the others within seconds.
+# The most lookups that one request records. The reporter collects the rest within
+# seconds.
 _NOTED_AT_ONCE = 100
-# A stream is admitted again so often, so that its token counts as in use.
+# A stream is authenticated again at this interval, so that its token counts as in use.
 ADMIT_EVERY_S = 600.0
 CUT_OFF = "this replica has lost its leader; ask another one"
 
@@ -83,23 +84,27 @@ log = structlog.get_logger()
 @dataclass(frozen=True, slots=True)
 class Bounds:
     streams: int = 10_000
-    # The names in one request, and of one type in one stream; a wildcard counts as one.
+    # The most names in one request, and of one type in one stream. A wildcard counts as
+    # one.
     names: int = 20_000
-    # The names that all streams remember, including those that wildcards stand for.
+    # The most names that all streams track together, including those covered by
+    # wildcards.
     names_in_all: int = 2_000_000
-    # The messages of access logs that are counted at one time.
+    # The total size of the access log messages that may be processed at one time.
     log_bytes: int = 8 * 1024**2
     first_request_s: float = 10.0
-    # The time to read and answer a response. Envoy answers clusters once they are warm.
+    # The time that a client has to ACK or NACK a response. Envoy ACKs clusters only
+    # once they are warm.
     answer_s: float = 60.0
     # How long a response waits for a request that the client may never send.
     expected_request_s: float = 5.0
     # If the leader is silent for so long, clients are sent to the other replicas.
     silence_s: float = 15.0
-    # From then on the port is closed and open in turn. gRPC tries again within 1.2 s.
+    # After that, the port alternates between closed and open for these times. gRPC
+    # clients retry within 1.2 s.
     closed_s: float = 3.0
     open_s: float = 12.0
-    # How often times and tokens are checked.
+    # How often timeouts and tokens are checked.
     check_every_s: float = 0.5
 
 
@@ -107,7 +112,10 @@ class Wire(Protocol):
     """The transport of a stream."""
 
     async def read(self) -> object:
-        """Return the bytes of a request; anything else at the end."""
+        """Return the next request as bytes.
+
+        Any other value means the end of the stream.
+        """
 
     async def write(self, message: bytes) -> None: ...
 
@@ -118,7 +126,7 @@ class Call:
 
     method: str
     is_delta: bool
-    # None: ADS, where each request names its type.
+    # None for ADS, where each request names its type.
     kind: ResourceType | None
     caller: ConnectionPeer
     # The client's address and port.
@@ -154,7 +162,7 @@ class Shared:
     async def listed(
         self, kind: ResourceType, client: Client, caller: resources.ClientContext
     ) -> frozenset[str]:
-        """Return what a wildcard stands for. The streams share this set."""
+        """Return the names that a wildcard covers. All streams share this set."""
         names = await self.cache.names(kind, client, caller)
         key = (kind, self.cache.listing_for(client, caller))
         if key not in self._listed or self._listed[key][0] is not names:
@@ -162,7 +170,7 @@ class Shared:
         return self._listed[key][1]
 
     def is_cut_off(self) -> bool:
-        """Return True if other replicas may have known better for a long time."""
+        """True if this replica has had no contact with a leader for too long."""
         return self.context.view().age_s > self.bounds.silence_s
 
 
@@ -208,11 +216,14 @@ class Access:
 
     @property
     def user(self) -> str:
-        """Whom the shared limits count the stream for."""
+        """The user that the stream counts towards in the shared limits."""
         return self.token_name or self._caller.address
 
     def admit(self) -> bool:
-        """Return True if the rights have changed. Raises like ``Gate.admit``."""
+        """Authenticate again. Return True if the permissions have changed.
+
+        Raises like ``Gate.admit``.
+        """
         self._tokens, former = self._gate.tokens, self._grant
         try:
             self._grant = self._gate.admit(self._caller, self._authorization or None)
@@ -261,7 +272,10 @@ def _is_set(node: Any, key: str) -> bool:
 
 
 class Stream:
-    """Only ``run`` waits. The other methods leave a note for it."""
+    """One discovery stream.
+
+    ``run`` does all the waiting; other methods only wake it.
+    """
 
     def __init__(self, shared: Shared, call: Call, wire: Wire, claim: Claim) -> None:
         self._shared = shared
@@ -274,7 +288,7 @@ class Stream:
         )
         self._wake = asyncio.Event()
         self._began_s = shared.context.clock.now_s()
-        # These come with the first request.
+        # Set from the first request.
         self._access: Access | None = None
         self._client = Client.ENVOY
         self._caller = ANY_CALLER
@@ -284,20 +298,25 @@ class Stream:
         # When the unanswered responses were sent, and their versions.
         self._sent_s: dict[ResourceType, float] = {}
         self._versions: dict[ResourceType, str] = {}
-        # The service of each resource that has another name than it.
+        # The service of each resource whose name differs from its service's name.
         self._services: dict[ResourceType, dict[str, str]] = {
             kind: {} for kind in ResourceType
         }
         self._names = 0
         # The endpoints that the client may have, from this stream or an earlier one.
         self._kept: set[str] = set()
-        # The routes that the client has from an earlier stream, each with their index.
+        # The routes that the client has from an earlier stream, each with its catalog
+        # index.
         self._earlier_routes: dict[str, int] = {}
-        # Each renewal of the ejection lease needs a request, such as the last ACK.
+        # Each renewal of the ejection lease needs a request first, such as the ACK of
+        # the previous renewal.
         self._wants_lease, self._lease_due_s = False, -inf
 
     def touch(self, services: AbstractSet[str]) -> None:
-        """Note services that may have changed; with ``EVERY``, also which exist."""
+        """Mark services as possibly changed.
+
+        ``EVERY`` means that the list of them has.
+        """
         for kind, subscription in self._conversation.subscriptions.items():
             others = self._services[kind].items()
             subscription.touch(services)
@@ -325,7 +344,7 @@ class Stream:
                 yield (name, WATCH, said, access.token_name), self._call.caller.address
 
     def filler(self) -> Filler:
-        """Return one service that the client follows, or else its address."""
+        """Return one service that the client watches, or else the client's address."""
         name = next(self._called(), EVERYTHING)
         address = self._call.caller.address
         return ("address", address) if name == EVERYTHING else ("services", name)
@@ -334,18 +353,18 @@ class Stream:
         subscriptions = dict(self._conversation.subscriptions)
         clusters = subscriptions.get(ResourceType.CLUSTER)
         if clusters is None and self._conversation.is_returning:
-            return  # Its wildcard may still come.
+            return  # A reconnected client may still send its wildcard.
         if clusters is not None and clusters.is_wildcard:
             if not self._only:  # Otherwise its routes name what it calls.
                 yield EVERYTHING
             subscriptions.pop(
                 ResourceType.ENDPOINTS, None
-            )  # It asks for those of each cluster.
+            )  # It asks for the endpoints of every cluster.
         for kind, subscription in subscriptions.items():
             yield from self._shared.cache.called(kind, list(subscription.names))
 
     def check(self, now_s: float) -> None:
-        """End the waits that are over. Raise a RegistryError if the stream must end."""
+        """Handle expired timeouts. Raise a RegistryError if the stream must end."""
         bounds, age_s = self._shared.bounds, now_s - self._began_s
         if self._access is None:
             if age_s > bounds.first_request_s:
@@ -364,7 +383,7 @@ class Stream:
         return self._wants_lease and now_s >= self._lease_due_s
 
     def _judge_again(self) -> bool:
-        """Return True if the rights have changed. Raises like ``Gate.admit``."""
+        """Return True if the permissions have changed. Raises like ``Gate.admit``."""
         if self._access and self._access.is_outdated and self._access.admit():
             self.touch_all()
             return True
@@ -417,7 +436,8 @@ class Stream:
         if kind is None:
             return
         is_first = kind not in self._conversation.subscriptions
-        # The client's state may be newer. One without a state gets the last known one.
+        # A stale replica refuses a client that has state, as that state may be newer. A
+        # client without state gets the last known state.
         if is_first and has_state and answer_age_ms(self._shared.context.view()):
             raise NotCaughtUp(CUT_OFF)
         subscription = self._conversation.of(kind)
@@ -433,7 +453,8 @@ class Stream:
                     "grpc",
                 )
         self._take_names(kind, request, subscription)
-        self._count_names()  # Many streams may take names before one has looked up.
+        # Enforce the limit now: many streams may subscribe before any lookup runs.
+        self._count_names()
         if is_first and has_state:
             self._resume(kind, has_state if is_delta else request.resource_names)
         if kind is ResourceType.ROUTE and not is_delta:
@@ -473,8 +494,9 @@ class Stream:
             request.initial_resource_versions,
         )
         self._bound(max(map(len, lists)))
-        # Envoy needs even unchanged endpoints for a cluster that has changed, and that
-        # change may have been the last response of its earlier stream.
+        # Ignore the client's versions of endpoints. Envoy needs even unchanged
+        # endpoints for a cluster that has changed, and that change may have been the
+        # last response of its earlier stream.
         subscription.change_names(
             add, drop, {} if kind is ResourceType.ENDPOINTS else versions
         )
@@ -485,7 +507,7 @@ class Stream:
             raise TooManyWatchers(f"a stream may name {limit} resources of a type")
 
     async def _greet(self, node: Any) -> None:
-        """Only the first request need say who the client is."""
+        """Identify the client from its first request. Later ones need not name it."""
         self._access = await Access.admitted(self._shared, self._call, node)
         self._claim(self, self._access.user)
         self._client = Client.of(node.user_agent_name)
@@ -514,7 +536,8 @@ class Stream:
             raise BadRequest("each request of ADS needs a type_url")
         if type_url in _KINDS:
             return _KINDS[type_url]
-        # No response: an empty one would be false, and an error would end the others.
+        # Send no response: an empty one would be wrong, and an error would also end the
+        # other types on this stream.
         shown = type_url[:_SHOWN_CHARS]
         if shown not in seen and len(seen) < _MAX_UNKNOWN_TYPES:
             seen.add(shown)
@@ -551,7 +574,8 @@ class Stream:
             kind, response = found
             version = str(shared.context.catalog.index)
             if kind is ResourceType.ROUTE and self._transitions:
-                # The version tells the next replica which routes the client follows.
+                # Keep the old version during a transition. It tells the next replica
+                # which routes the client uses.
                 version = self._versions.get(kind, version)
             self._versions[kind] = version
             self._sent_s[kind] = shared.context.clock.now_s()
@@ -598,8 +622,9 @@ class Stream:
                     self._kept.add(name)
             elif kind is not ResourceType.ENDPOINTS:
                 subscription.learn(name, None)
-            # No host is resolved yet. A client that has endpoints keeps them. Another
-            # one would wait: Envoy for 15 s, in which it starts no listener.
+            # No host is resolved yet. A client that has endpoints keeps them. Any other
+            # client gets an empty list, or it would wait: Envoy for 15 s, during which
+            # it starts no listener.
             elif is_cluster_name(name) and name not in self._kept:
                 empty = await shared.encoder.encode(kind, without_endpoints(name))
                 subscription.learn(name, empty)
@@ -618,7 +643,7 @@ class Stream:
         waiting = len(self._transitions)
         step = self._transitions.step(present, wanted, shared.context.clock.now_s())
         if len(self._transitions) > waiting:
-            self._wake.set()  # The next look-up may end the wait already.
+            self._wake.set()  # The next lookup may already finish the transition.
         return await shared.encoder.encode(kind, step)
 
     def _count_names(self) -> None:

@@ -1,4 +1,4 @@
-"""All open streams: admits them, tells them of changes, and ends them."""
+"""Manages all open streams: admits them, notifies them of changes, and ends them."""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -20,7 +20,7 @@ from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 from registry.routing.callers.lookups import Seen
 from registry.wire.limits import LimitUse
 
-# The pause between two rounds through all streams. Changes meanwhile go out together.
+# The pause between two passes over all streams. Changes during it are batched.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
 _OLD = "a replica is back, so streams end to spread the clients; connect again"
@@ -40,7 +40,7 @@ class OpenStreams[S: Served](ABC):
         self._max_streams = max_streams
         self._shared = shared
         self._open: dict[S, asyncio.Task[None]] = {}
-        # A stream counts for its address until its first message shows a token.
+        # A stream counts towards its address until its first message shows a token.
         self._held: Holdings[S] = Holdings()
         # Why a stream was ended from outside.
         self._reasons: dict[S, RegistryError] = {}
@@ -100,7 +100,7 @@ class OpenStreams[S: Served](ABC):
 
     async def run(self) -> None:
         """Check the streams, until cancelled."""
-        # In the lane of the streams, it would wait behind all the busy ones.
+        # Use a separate lane, or the checks would wait behind all the busy streams.
         shared, lane = self._shared, self._shared.context.pacer.lane("xds checks")
         while True:
             await asyncio.sleep(shared.bounds.check_every_s)
@@ -123,7 +123,8 @@ class Streams(OpenStreams[Stream]):
 
     def __init__(self, shared: Shared) -> None:
         super().__init__(shared, shared.bounds.streams)
-        # The services that the streams have not been told of; None: all.
+        # The changed services that the streams have not been notified of. None means
+        # all.
         self._changes: set[str] | None = set()
         self._has_changes = asyncio.Event()
         shared.context.lookups.add_watches(self._lookups)
@@ -153,7 +154,7 @@ class Streams(OpenStreams[Stream]):
             context.lifetimes.xds_streams.pop(end, None)
 
     def changed(self, services: set[str] | None) -> None:
-        """Note the services whose resources may have changed; None: all."""
+        """Record the services whose resources may have changed. None means all."""
         if not self._open:
             return
         if services is None:

@@ -1,15 +1,16 @@
-"""What one stream wants of one type of resources, and what it has been sent. Pure.
+"""One stream's subscription to one type of resources, and what was sent. No I/O.
 
-The rules are those of Envoy's "xDS REST and gRPC protocol", in both variants.
+The rules are those of Envoy's "xDS REST and gRPC protocol", for both state-of-the-world
+and delta xDS.
 
     a request, or ``touch`` -> ``take_stale`` -> ``learn`` -> ``respond`` -> ACK or NACK
 
-1. At most one response is unanswered. What changes meanwhile is sent after the answer,
-   as it is then. So nothing is queued for a slow client.
+1. At most one response awaits its ACK or NACK. Resources that change meanwhile are sent
+   afterwards, in their latest state. So nothing is queued for a slow client.
 2. A rejected resource counts as sent, or it would be sent again and again. A client may
    drop the whole response, so all of it is repeated when one of its resources changes.
-3. A request with an old nonce answers nothing, but its names count: a client forgets
-   a resource as soon as it unsubscribes.
+3. A request with an old nonce is not an ACK or NACK, but its names count: a client
+   forgets a resource as soon as it unsubscribes.
 """
 
 from collections.abc import Iterable, Mapping
@@ -33,24 +34,27 @@ class Response[R: Versioned]:
     nonce: str
     # By name.
     resources: Mapping[str, R]
-    # Only delta names them.
+    # The names of the removed resources. Only delta responses include them.
     removed: list[str]
-    # The resources that are not only there to complete the state.
+    # The resources that are updates, as opposed to those that only complete the full
+    # state.
     changed: list[str]
 
 
 class Subscription[R: Versioned]:
-    """Learn all stale names before ``respond``: what is left out counts as gone."""
+    """Before ``respond``, pass all stale names to ``learn``, or they count as gone."""
 
     def __init__(self, *, is_delta: bool, is_root: bool) -> None:
-        """``is_root``: listeners and clusters have wildcards and a full state."""
+        """Root types (listeners, clusters) have wildcards and send full state."""
         self._is_delta = is_delta
         self._is_root = is_root
         self.names: set[str] = set()
         self.is_wildcard = False
-        # The caller must reset this, and call ``set_listed``.
+        # True if the wildcard's names are stale. The caller must reset this, and call
+        # ``set_listed``.
         self.needs_listing = False
-        # What the wildcard stands for: the names that exist, and those that are kept.
+        # The names that the wildcard covers: those that exist, plus those from
+        # ``keep``.
         self._listed: AbstractSet[str] = frozenset()
         self._existing: AbstractSet[str] = frozenset()
         self._kept: list[frozenset[str]] = []
@@ -60,27 +64,28 @@ class Subscription[R: Versioned]:
         self._nonce = 0
         self._stale: set[str] = set()
         self._sent: dict[str, R] = {}
-        # None: the resource does not exist.
+        # The updates to send. None means that the resource does not exist.
         self._unsent: dict[str, R | None] = {}
-        # These are sent even if they have not changed.
+        # The names that must be sent even if they have not changed.
         self._owed: set[str] = set()
-        # A new wildcard gets a response even if there is nothing.
+        # A new wildcard gets a response even if it covers no resource.
         self._owes_response = False
         # The versions that the client has from an earlier stream.
         self._claimed: dict[str, str] = {}
         self._last_changed: set[str] = set()
         self._rejected: set[str] = set()
-        # What the client has until it accepts the successor; None: nothing.
+        # The version that the client keeps until it accepts the update. None if it had
+        # none.
         self._replaced: dict[str, R | None] = {}
 
     def __len__(self) -> int:
-        """Return how many names it keeps in mind."""
+        """Return how many resource names are tracked."""
         return max(len(self.names), len(self._sent), len(self._unsent))
 
-    # What the client says.
+    # Requests from the client.
 
     def answer(self, nonce: str, *, is_rejection: bool) -> bool:
-        """Take an ACK or a NACK. Return False if it is none for the last response."""
+        """Handle an ACK or NACK. Return False if it is not for the last response."""
         if not self.is_unanswered or nonce != str(self._nonce):
             return False
         self.is_unanswered = False
@@ -96,7 +101,7 @@ class Subscription[R: Versioned]:
         return True
 
     def replace_names(self, names: Iterable[str]) -> None:
-        """Take the names of a request for the state of the world."""
+        """Apply the names of a state-of-the-world request."""
         wanted = set(names)
         self._has_named |= bool(wanted)
         is_wildcard = WILDCARD in wanted or not self._has_named
@@ -107,15 +112,19 @@ class Subscription[R: Versioned]:
     def change_names(
         self, add: Iterable[str], drop: Iterable[str], versions: Mapping[str, str]
     ) -> None:
-        """Take the names of a delta request; ``versions`` count only in the first."""
+        """Apply the names of a delta request.
+
+        ``versions`` count only in the first one.
+        """
         added, dropped = set(add), set(drop)
         is_new, self._is_new = self._is_new, False
         is_wildcard = WILDCARD in added or (is_new and not added)
         is_wildcard |= self.is_wildcard and WILDCARD not in dropped
         dropped &= self.names
         self._unsubscribe(dropped, is_wildcard)
-        # The client cannot know if the wildcard covers what it drops, and it may have
-        # forgotten what it asks for again.
+        # Send dropped and added names again. The client cannot know whether the
+        # wildcard covers a name that it drops, and it may have forgotten a name that it
+        # asks for again.
         if self.is_wildcard:
             self._owe(dropped)
         self._subscribe(added - {WILDCARD})
@@ -137,9 +146,10 @@ class Subscription[R: Versioned]:
         if self.is_wildcard:
             if not was_wildcard:
                 self.needs_listing = self._owes_response = True
-                # The client takes what is still under way, even if it is gone by now.
+                # The client will accept the response in flight, even if those resources
+                # are gone by now.
                 self._owe(self._last_changed)
-            self._stale |= names  # They end unless they are listed.
+            self._stale |= names  # They are removed unless the wildcard covers them.
             return
         if was_wildcard:
             self.needs_listing = self._owes_response = False
@@ -154,14 +164,14 @@ class Subscription[R: Versioned]:
         for each in (self._stale, self._owed, self._rejected):
             each.difference_update(names)
 
-    # What the registry says.
+    # Updates from the catalog.
 
     def wants(self, name: str) -> bool:
-        """Return False if ``learn`` must be told that the resource does not exist."""
+        """True if the client subscribes to a name. If not, pass None to ``learn``."""
         return name in self.names or name in self._listed
 
     def set_listed(self, names: AbstractSet[str]) -> None:
-        """Let the wildcard stand for these names from now on."""
+        """Set the existing names that the wildcard covers."""
         self._existing = names
         # Normally nothing is added, and all streams share one set.
         if added := [some for some in self._kept if not some <= names]:
@@ -171,7 +181,7 @@ class Subscription[R: Versioned]:
         self._listed = names
 
     def keep(self, groups: list[frozenset[str]]) -> None:
-        """Let the wildcard also stand for these names, until the next call."""
+        """Make the wildcard also cover these names, until the next call."""
         if groups != self._kept:
             self._kept = groups
             self.set_listed(self._existing)
@@ -181,12 +191,12 @@ class Subscription[R: Versioned]:
         self._stale.update(self.names & names, self._listed & names)
 
     def touch_all(self) -> None:
-        """Everything may have changed."""
+        """Mark all resources as possibly changed."""
         self._stale.update(self.names, self._listed)
         self.needs_listing = self.is_wildcard
 
     def repeat(self, names: Iterable[str]) -> None:
-        """Send those that are wanted, whether they have changed or not."""
+        """Resend those of the names that are subscribed, whether changed or not."""
         self._owe({name for name in names if self.wants(name)})
 
     def _owe(self, names: AbstractSet[str]) -> None:
@@ -207,14 +217,14 @@ class Subscription[R: Versioned]:
         return stale
 
     def learn(self, name: str, resource: R | None) -> None:
-        """Take the present state of a resource; None: it does not exist."""
+        """Record the current state of a resource. None means that it does not exist."""
         claimed = self._claimed.pop(name, None)
         if resource is not None and resource.version == claimed:
             self._sent[name] = resource
             self._owed.discard(name)
         is_same = _version(self._sent.get(name)) == _version(resource)
         if resource is None and not (self._is_delta or self._is_root):
-            # Such a response has no way to say that something is gone.
+            # State-of-the-world responses of this type cannot express a removal.
             self._sent.pop(name, None)
             self._unsent.pop(name, None)
             self._owed.discard(name)
@@ -223,7 +233,7 @@ class Subscription[R: Versioned]:
         else:
             self._unsent[name] = resource
 
-    # What the client is told.
+    # Responses to the client.
 
     def sent(self, name: str) -> R | None:
         """Return the version of a resource that was sent last."""
@@ -235,7 +245,7 @@ class Subscription[R: Versioned]:
 
     @property
     def is_settled(self) -> bool:
-        """True if the client has accepted all that was learned."""
+        """True if no update is waiting to be sent or accepted."""
         return not (self._unsent or self._replaced)
 
     def in_use(self) -> list[R]:
@@ -244,7 +254,7 @@ class Subscription[R: Versioned]:
         return [each for part in parts for each in part.values() if each is not None]
 
     def arriving(self) -> set[str]:
-        """Return the resources that are new to the client, until it has answered."""
+        """Return the names that are new to the client and not yet ACKed or NACKed."""
         unsent = {n for n, new in self._unsent.items() if new and n not in self._sent}
         return unsent | {n for n in self._last_changed if not self._replaced.get(n)}
 

@@ -1,9 +1,10 @@
-"""What gRPC gets between its former routes and the new ones, so that no call fails.
+"""Moves a gRPC client from its old routes to new ones in steps, so that no call fails.
 
 gRPC asks only for the clusters of its routes. Go's library uses new routes a moment
-before its balancer has their clusters: "unknown cluster selected for RPC". So gRPC
-first gets the routes that it has, with unreachable ones to the new clusters. The new
-routes follow when it has answered for the endpoints of these, or after ``timeout_s``.
+before its balancer has their clusters: "unknown cluster selected for RPC". So the
+client first gets its old routes, plus unreachable routes to the new clusters. The new
+routes follow once it has acknowledged the endpoints of those clusters, or after
+``timeout_s``.
 """
 
 from registry.protocols.xds.grpc.conversation import Conversation
@@ -13,20 +14,20 @@ from registry.protocols.xds.routes import clusters_in, with_unreachable
 
 
 class Transitions:
-    """While routes wait, call ``touch`` after each request, and now and then."""
+    """While a transition is pending, call ``touch`` per request and periodically."""
 
     def __init__(self, conversation: Conversation[Encoded], timeout_s: float) -> None:
         self._subscriptions = conversation.subscriptions
         self._timeout_s = timeout_s
-        # By name: when the routes that wait are sent even if the client is not ready.
+        # By name, when pending routes are sent even if the client is not ready.
         self._due_s: dict[str, float] = {}
 
     def __len__(self) -> int:
-        """Return how many routes wait."""
+        """Return how many transitions are pending."""
         return len(self._due_s)
 
     def touch(self) -> None:
-        """Have the routes that wait looked up again."""
+        """Mark the pending routes as stale, so that they are looked up again."""
         for name in list(self._due_s):
             routes = self._subscriptions[ResourceType.ROUTE]
             if routes.wants(name):
