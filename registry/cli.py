@@ -21,11 +21,11 @@ HELD_FOR_REPLICA = (
 
 
 def main() -> None:
-    """Run the command line, or say what to install if only the library is there."""
+    """Run the command line, or say what to install if its dependencies are missing."""
     if sys.argv[1:2] == ["serve"]:
         signal.pthread_sigmask(signal.SIG_BLOCK, HELD_FOR_REPLICA)
     try:
-        # Not at the top, as an installation of the client library alone has neither
+        # Imported late, because an installation of the client library alone has neither
         # click nor rich.
         from registry.commands.root import root
     except (ImportError, AttributeError) as error:
@@ -47,7 +47,7 @@ def main() -> None:
         from registry.commands.get_started.completion import answer
 
         answer(root)
-    # A letter that the terminal's encoding lacks is no reason to fail.
+    # Escape characters that the terminal's encoding lacks instead of failing.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     try:

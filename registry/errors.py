@@ -99,16 +99,17 @@ from collections.abc import Mapping, Sequence
 
 
 class RegistryError(Exception):
-    """The base; ``detail`` is for people and names the bound or the cause."""
+    """The base class. ``detail`` tells a person which limit or cause applies."""
 
     status = 500
     code = "internal_error"
     title = "The registry had an internal error"
-    # For the audit log: a client that has proved its name, but is not admitted.
+    # For the audit log: the name of a client that authenticated but was not admitted.
     client = ""
     retry_safe = False
     retry_after_s: int | None = None
-    # Correct clients get it all day, so it is counted, but neither listed nor logged.
+    # True if correct clients get this error all the time. It is then counted, but
+    # neither listed nor logged.
     is_routine = False
 
     def __init__(self, detail: str = "", *, field: str = "") -> None:
@@ -133,7 +134,7 @@ class InvalidJson(BadRequest):
 
 
 class InvalidField(BadRequest):
-    """One field, query option or path part breaks its bound."""
+    """A field, query parameter or path segment is out of its bounds."""
 
     code = "invalid_field"
     title = "A field is not valid"
@@ -165,7 +166,7 @@ class NotOffered(BadRequest):
 
 
 class SessionRefused(BadRequest):
-    """A session cannot be made like this, or a write names one that has ended."""
+    """The session's settings are invalid, or a write names a session that has ended."""
 
     code = "session_refused"
     title = "The session is not valid"
@@ -196,7 +197,7 @@ class BodyTimeout(BadRequest):
 
 
 class BodyTooLarge(BadRequest):
-    """The body, or the command made of it, exceeds its bound."""
+    """The body, or the Raft command built from it, exceeds its size limit."""
 
     status = 413
     code = "body_too_large"
@@ -237,12 +238,12 @@ class UnknownToken(Unauthenticated):
 
     code = "unknown_token"
     title = "The token is not known"
-    # A cluster has made the token, but this one has no record of it.
+    # True if the token was issued by a cluster, but this cluster has no record of it.
     is_of_other_cluster = False
 
 
 class NotPermitted(RegistryError):
-    """The token does not allow this; ``detail`` names the missing right."""
+    """The token does not allow this; ``detail`` names the missing permission."""
 
     status = 403
     code = "not_permitted"
@@ -258,7 +259,7 @@ class LocalOnly(RegistryError):
 
 
 class SentByPage(RegistryError):
-    """Another web page would act with its user's rights; ``detail`` says what to do."""
+    """Another site's page sent this write (CSRF); ``detail`` says what to do."""
 
     status = 403
     code = "sent_by_page"
@@ -308,7 +309,7 @@ class UnknownServiceId(RegistryError):
 
 
 class UnknownCheck(RegistryError):
-    """No registration has a check with this id that its service reports."""
+    """No registration has a TTL check with this id."""
 
     status = 404
     code = "unknown_check"
@@ -350,7 +351,7 @@ class UnknownMember(RegistryError):
 
 
 class UnknownMachine(RegistryError):
-    """No machine that the client may know of has this name or address."""
+    """No machine that the client may see has this name or address."""
 
     status = 404
     code = "unknown_machine"
@@ -404,7 +405,7 @@ class SyncNameTaken(RegistryError):
 
 
 class SelfRegistered(RegistryError):
-    """The service has a registration of its own at the address of a copy."""
+    """The instance that a copy would describe has registered itself."""
 
     status = 409
     code = "self_registered"
@@ -413,7 +414,7 @@ class SelfRegistered(RegistryError):
 
 
 class RemoteInstance(RegistryError):
-    """The instance is a link's copy, also if it stands in for a service here."""
+    """The instance is a link's copy, even if it takes local calls in a failover."""
 
     status = 409
     code = "remote_instance"
@@ -473,7 +474,7 @@ class LockHeld(RegistryError):
 
 
 class LockDelayed(RegistryError):
-    """The lock has no holder, but the TTL of a former one has not passed."""
+    """The lock is free, but the TTL of its former holder has not expired yet."""
 
     status = 409
     code = "lock_delayed"
@@ -554,7 +555,7 @@ class BreakerChanged(RegistryError):
 
 
 class ChangeRefused(RegistryError):
-    """The members cannot be changed like this, or not now."""
+    """This membership change is not allowed, or not at the moment."""
 
     status = 409
     code = "member_change_refused"
@@ -563,7 +564,7 @@ class ChangeRefused(RegistryError):
 
 
 class IndexUnknownHistory(RegistryError):
-    """This cluster never had that index: it was rebuilt since."""
+    """This cluster never had that index, because it has been rebuilt."""
 
     status = 409
     code = "index_unknown_history"
@@ -587,7 +588,7 @@ class ExpectationChanged(RegistryError):
 
 
 class CatalogFull(RegistryError):
-    """A bound of the catalog is reached. 507, not 429: waiting alone does not help."""
+    """The catalog has reached a limit. 507, not 429: waiting alone does not help."""
 
     status = 507
     code = "catalog_full"
@@ -602,19 +603,19 @@ class MemoryFull(CatalogFull):
 
 
 class TooManyRegistrations(CatalogFull):
-    """The catalog holds as many registrations as it may."""
+    """The number of registrations has reached its limit."""
 
     code = "too_many_registrations"
 
 
 class TooManyServices(CatalogFull):
-    """The catalog holds as many service names as it may."""
+    """The number of service names has reached its limit."""
 
     code = "too_many_services"
 
 
 class TooManyBytes(CatalogFull):
-    """The registrations are as large together as they may be."""
+    """The total size of the registrations has reached its limit."""
 
     code = "too_many_bytes"
 
@@ -638,43 +639,43 @@ class TooManyExpectations(CatalogFull):
 
 
 class TooManySyncs(CatalogFull):
-    """Too many syncs have a record."""
+    """The number of syncs has reached its limit."""
 
     code = "too_many_syncs"
 
 
 class TooManyKeys(CatalogFull):
-    """The store holds as many keys as it may."""
+    """The number of keys has reached its limit."""
 
     code = "too_many_keys"
 
 
 class TooManyKeyBytes(CatalogFull):
-    """Keys and values are as large together as they may be."""
+    """The total size of the keys and values has reached its limit."""
 
     code = "too_many_key_bytes"
 
 
 class TooManySessions(CatalogFull):
-    """There are as many sessions as there may be."""
+    """The number of sessions has reached its limit."""
 
     code = "too_many_sessions"
 
 
 class TooManyHeldKeys(CatalogFull):
-    """The session holds as many keys as it may."""
+    """The number of keys that the session holds has reached its limit."""
 
     code = "too_many_held_keys"
 
 
 class TooManyLocks(CatalogFull):
-    """As many locks are held as there may be."""
+    """The number of held locks has reached its limit."""
 
     code = "too_many_locks"
 
 
 class TooManyTokens(CatalogFull):
-    """The cluster's tokens have reached their number or their size."""
+    """The number or total size of the cluster's tokens has reached its limit."""
 
     code = "too_many_tokens"
 
@@ -704,7 +705,7 @@ class Overloaded(NotReplicated):
 
 
 class DiskLow(NotReplicated):
-    """Too little disk is free to take writes."""
+    """There is too little free disk space to accept writes."""
 
     code = "disk_low"
     title = "Too little disk space is free"
@@ -720,7 +721,7 @@ class UpgradePending(NotReplicated):
 
 
 class MembersUnknown(NotReplicated):
-    """A new cluster takes newer commands once it has reached all of its members."""
+    """A new cluster refuses commands of newer schemas until it reaches all members."""
 
     code = "members_unknown"
     title = "This new cluster has not reached all of its members yet"
@@ -728,14 +729,14 @@ class MembersUnknown(NotReplicated):
 
 
 class Stopping(NotReplicated):
-    """This replica is shutting down; the others take the command."""
+    """This replica is shutting down; another replica can accept the command."""
 
     code = "stopping"
     title = "This replica is shutting down"
 
 
 class Removed(NotReplicated):
-    """This replica was removed from the cluster; the others take the command."""
+    """This replica was removed from the cluster; another can accept the command."""
 
     code = "removed"
     title = "This replica was removed from the cluster"
@@ -797,7 +798,7 @@ class DiskFailed(RegistryError):
 
 
 class TooManyWatchers(RegistryError):
-    """Too many clients watch this replica; others have room."""
+    """Too many clients watch this replica; the client should try another one."""
 
     status = 503
     code = "too_many_watchers"

@@ -17,23 +17,27 @@ ServiceName = NewType("ServiceName", str)
 # The name of a registration that describes a machine: see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
-# An item of metadata. The leader leaves such instances out of a mass expiry.
+# A metadata item that marks test instances. The leader ignores them when it detects a
+# mass expiry.
 TEST_KEY, TEST_VALUE = "registry-test", "true"
 
-# It joins a name and its datacenter: see ``remote_names``.
+# Separates a service's name from its datacenter, as in `shop@west`; see
+# ``remote_names``.
 MARK = "@"
-# A link adds this to the digest of a copy that ``is_held_back``. Replicas of 0.4.0
-# store any digest, but would drop a new field and refuse a new annotation.
+# A link appends this to the digest of a copy that ``is_held_back``. It goes into the
+# digest because replicas of 0.4.0 store any digest, but would drop a new field and
+# refuse a new annotation.
 HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
-# Metadata keys of the registrations that `registry import` makes. On a copy here, the
-# value begins with the address of the source. At the source, it is our cluster's id.
+# Metadata keys of the registrations that `registry import` makes. On an imported copy,
+# COPY_MARK's value begins with the source's address. On a copy that was exported to the
+# source, EXPORT_MARK's value is our cluster's id.
 COPY_MARK, EXPORT_MARK = "registry-import", "registry-export"
 
 
 class Status(StrEnum):
-    """Where an instance stands; only ``healthy`` ones are listed by default."""
+    """The status of an instance. Only ``healthy`` ones are listed by default."""
 
     STARTING = "starting"
     HEALTHY = "healthy"
@@ -42,7 +46,10 @@ class Status(StrEnum):
 
 
 class OtherProbe(msgspec.Struct, frozen=True, gc=False):
-    """A probe of another port of the registered host; the fields are a check's."""
+    """A probe of another port of the registered host.
+
+    The fields are as in ``Check``.
+    """
 
     kind: str
     port: int
@@ -50,9 +57,9 @@ class OtherProbe(msgspec.Struct, frozen=True, gc=False):
 
 
 class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """How an instance is probed. What is 0 or empty follows the registry's settings.
+    """How an instance is probed. Fields that are 0 or empty use the defaults.
 
-    ``kind`` is a row of the table of probes; the catalog does not look at it.
+    ``kind`` selects an entry in the table of probes; the catalog does not interpret it.
     """
 
     kind: str = "http"
@@ -63,8 +70,9 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failures: int = 0
     successes: int = 0
     expected_status: int = 0
-    # Schema 8. A lenient check stands in for a check that the registry cannot make, so
-    # it may always fail: a pass proves life, but heartbeats outrank a failure.
+    # Schema 8. A lenient check approximates a check that the registry cannot run, so it
+    # might never pass. A pass proves that the instance is alive, but heartbeats
+    # override a failure.
     is_lenient: bool = False
     # Schema 8. A second probe of a lenient check; it is enough if one of them passes.
     other: OtherProbe | None = None
@@ -81,14 +89,15 @@ class CheckState(StrEnum):
 # The kind of a named check that is not probed: the service reports its result.
 REPORTED_KIND = "reported"
 
-# Every HTTP probe has this header, so that no replica takes it for a local client. A
-# check can only change its value.
+# Every HTTP probe has this header, so that no replica mistakes the probe for a local
+# client. A check can change the value, but cannot remove the header.
 PROBE_HEADER = "X-Registry-Probe"
-# This header marks a check whose client was not on a replica's machine. The mark is a
-# header, and not a field, to protect a cluster before an upgrade is finalized.
+# Marks a check that was registered from outside the replica's machine. The mark is a
+# header, not a field, so that it also protects a cluster whose upgrade is not
+# finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
-# Begins another value of that header, which ends with the check's ``alias``. A header
-# needs no schema: older replicas store it, and probe by the address.
+# A value of PROBE_HEADER with this prefix carries the check's ``alias``. A header needs
+# no new schema: older replicas store it, and probe by the address.
 WRITTEN_AS = "written as "
 
 
@@ -100,27 +109,27 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
     # Unique within the registration.
     id: str
-    # For people.
+    # For display only.
     name: str = ""
     notes: str = ""
-    # The registration ends when the check has failed for so long; 0: never.
+    # The registration ends once the check has failed for this long. 0 means never.
     remove_after_seconds: float = 0.0
 
-    # Reported: how long a report holds; 0: until the next one.
+    # For TTL checks: how long a report is valid. 0 means until the next report.
     ttl_seconds: float = 0.0
-    # Reported: the result before the first report.
+    # For TTL checks: the state before the first report.
     initial_state: CheckState = CheckState.FAILING
 
-    # Probed: where, if not at the registered host and port.
+    # For probed checks: the target, if it is not the registered host and port.
     host: str = ""
     port: int = 0
-    # http: the request, if it is no plain GET. Headers may hold secrets.
+    # http: the request, if it is not a plain GET. Headers may hold secrets.
     method: str = ""
     headers: tuple[tuple[str, str], ...] = ()
     body: str = ""
     # http: a status that passes with a warning.
     warning_status: int = 0
-    # tcp, grpc: connect with TLS. For http the scheme of ``path`` says it.
+    # tcp, grpc: connect with TLS. For http, the scheme in ``path`` decides.
     uses_tls: bool = False
     # The name in the certificate, if it is not the host.
     server_name: str = ""
@@ -138,7 +147,7 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
     @property
     def alias(self) -> str:
-        """What its URL called the probed host, such as localhost; else empty."""
+        """The host name in the check's original URL, such as localhost; else empty."""
         marks = (value for name, value in self.headers if name == PROBE_HEADER)
         found = next((mark for mark in marks if mark.startswith(WRITTEN_AS)), "")
         return found.removeprefix(WRITTEN_AS)
@@ -160,33 +169,34 @@ class CheckResult(
     check_id: str
     state: CheckState
     output: str
-    # The position since which the check fails, or else that of its last finding.
+    # The log position since which the check has been failing. If it is not failing, the
+    # position of its last finding.
     position: int
-    # Wall time since which the check has this state, for people.
+    # The wall time since which the check has had this state. For display only.
     since_ms: int
 
 
 class Copy(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The mark of a registration that a sync keeps: see ``catalog.syncs``."""
+    """Marks a registration that a sync maintains; see ``catalog.syncs``."""
 
     # The name of the sync.
     sync: str
-    # The pod, container or file, for people.
+    # The pod, container or file that was copied. For display only.
     origin: str
-    # By this the sync knows whether the copy is still right.
+    # The sync compares this digest to find out whether the copy is up to date.
     digest: str
-    # Why the source finds the instance unhealthy; empty: it does not.
+    # Why the source considers the instance unhealthy. Empty if it is healthy.
     trouble: str
 
 
 class Bar(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A name that does not reach a registration: see ``name_claims``."""
+    """A name from which a registration is blocked; see ``name_claims``."""
 
-    # The claim that it did not get.
+    # The name and tag that the registration failed to claim.
     name: ServiceName
     tag: str
     # The service that had the name first.
@@ -213,18 +223,21 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     check: Check | None = None
     # Schema 7.
     checks: tuple[NamedCheck, ...] = ()
-    # Schema 7. Pairs of key and value that a protocol must give back to its clients,
-    # and that mean nothing to the catalog. Unlike metadata, other clients see none.
+    # Schema 7. Key-value pairs that a protocol must return to its own clients. They
+    # mean nothing to the catalog and, unlike metadata, other clients do not see them.
     annotations: tuple[tuple[str, str], ...] = ()
     # Schema 9, like the fields below. The catalog ignores them until that schema is
     # agreed, as older versions do. So they need no newer schema of the command.
     # True if the registration is an instance of its own, also at a shared address.
     is_separate: bool = False
-    # True if it neither ends other services at its address, nor is ended by them.
+    # True if it can coexist with other services at its address: it does not end their
+    # registrations, nor they its.
     shares_address: bool = False
-    # The names and addresses of the machine that it runs on; empty: its host.
+    # The names and addresses of the machine that it runs on. If empty, ``host`` is
+    # used.
     machine: tuple[str, ...] = ()
-    # The address that it was registered from, if a check may keep bodies from there.
+    # The address that it was registered from. Set only if a check may store response
+    # bodies from that address.
     origin: str = ""
     # Schema 10.
     copy: Copy | None = None
@@ -237,7 +250,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def datacenter(self) -> str:
-        """The datacenter that a link has copied it from; empty: it is ours."""
+        """The datacenter that a link has copied it from. Empty for a local instance."""
         return "" if self.copy is None else self.copy.sync.partition(MARK)[2]
 
     @property
@@ -248,7 +261,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_machine(self) -> bool:
-        """True if it describes a machine, and no instance of a service."""
+        """True if it describes a machine rather than an instance of a service."""
         return not self.name
 
     @property
@@ -275,7 +288,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def has_http_check(self) -> bool:
-        """True if one of its probes gets answers with a body."""
+        """True if one of its probes is HTTP, and so gets responses with a body."""
         check = self.check
         probes = (check, check and check.other, *self.checks)
         return bool(self.health_endpoint) or any(p and p.kind == "http" for p in probes)
@@ -286,11 +299,11 @@ description_of = attrgetter(*InstanceDescription.__struct_fields__)
 
 
 class RegistrationRequest(InstanceDescription, frozen=True, gc=False, kw_only=True):
-    """A registration as a client asks for it: checked, with defaults not filled in."""
+    """A registration as a client requests it: validated, but without defaults."""
 
-    # None: the replica that got the request chooses one.
+    # If None, the replica that got the request generates an id.
     service_id: ServiceId | None = None
-    # None: as the replica's settings say.
+    # If None, the replica's settings decide.
     ttl_seconds: float | None = None
     initial_status: Status | None = None
     # See ``catalog.commands.Register``.
@@ -304,11 +317,11 @@ class Registration(
     """One claim on an instance, as the catalog keeps it."""
 
     service_id: ServiceId
-    # The position of the command that made it: messages about another generation are
-    # stale (I5).
+    # The log position of the command that created it. Messages about another generation
+    # are stale (invariant I5).
     generation: int
     registered_at_ms: int
-    # 0: permanent.
+    # 0 means that the registration never expires.
     ttl_seconds: float
     initial_status: Status = Status.HEALTHY
     # True if it ended the registrations of other services at its address.
@@ -342,7 +355,8 @@ class Drain(
     position: int
     # How long the drain lasts, by the leader's monotonic clock; 0: until undrained.
     limit_seconds: float = 0.0
-    # Position at which the instance left; 0 if it is present, or was never seen since.
+    # The log position at which the instance left. 0 if it is present, or has not been
+    # seen since the drain began.
     left_at: int = 0
 
     @property
@@ -376,7 +390,7 @@ class LockEnd(StrEnum):
 
     RELEASED = auto()
     NOT_RENEWED = auto()
-    # Its instance has failed, was drained or cut off, or has left.
+    # The holder's instance has failed, was drained or ejected, or has left.
     NOT_LISTED = auto()
     BROKEN = auto()
     RESTORED = auto()
@@ -386,13 +400,13 @@ class BreakerState(StrEnum):
     """State of an instance's circuit breaker."""
 
     CLOSED = "closed"
-    # Cut off: the instance is neither listed nor picked.
+    # Ejected: the instance is neither listed nor picked.
     OPEN = "open"
-    # Cut off, except for a few trial calls that show whether the instance works again.
+    # Ejected, except for a few trial calls that show whether the instance works again.
     HALF_OPEN = "half_open"
-    # Cut off by an operator, until its limit.
+    # Ejected by an operator, for ``Breaker.limit_ms``.
     FORCED_OPEN = "forced_open"
-    # Switched off by an operator, until its limit.
+    # Switched off by an operator, for ``Breaker.limit_ms``.
     DISABLED = "disabled"
     # The breaker would be open, but the policy's mode is monitor.
     MONITOR = "monitor"
@@ -407,22 +421,23 @@ CUT_OFF = frozenset(
 class Breaker(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The verdict on an instance's calls. It exists from the first transition on."""
+    """An instance's circuit breaker. It is stored from its first transition on."""
 
     state: BreakerState
     cause: str
-    # Wall time of the transition, for people.
+    # The wall time of the transition. For display only.
     since_ms: int
     # Position of the transition. A message that names another epoch is stale.
     epoch: int
-    # How often the breaker was opened without a quiet time in between.
+    # How many times in a row the breaker has opened, without a quiet period between.
     ejections: int = 0
     # How long the breaker stays open, by the leader's monotonic clock.
     open_ms: int = 0
-    # Half open: how many trial calls each replica may hand out, once.
+    # While half open: how many trial calls each replica may hand out in total.
     permits: tuple[tuple[str, int], ...] = ()
-    # Forced open or disabled: how long the state lasts, by the leader's clock; 0: until
-    # reset. Half open, or open again after that: how long the trial calls may last.
+    # While forced open or disabled: how long the state lasts, by the leader's clock. 0
+    # means until it is reset. While half open, or open again after that: how long the
+    # trial calls may last.
     limit_ms: int = 0
 
 
@@ -436,18 +451,19 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     status: Status
     # Why the instance has this status, for people and `why`; never empty.
     cause: str
-    # Wall time of the newest proof of life of any of its registrations; for people.
+    # The wall time of the latest heartbeat or other proof of life of any of its
+    # registrations. For display only.
     last_heartbeat_ms: int
-    # How many registrations stand behind the instance (1 to 64).
+    # How many registrations the instance has (1 to 64).
     registrations: int
-    # Wall time of the transition that gave this status and cause; for people.
+    # The wall time of the transition to this status and cause. For display only.
     since_ms: int = 0
     # None if the breaker has always been closed.
     breaker: Breaker | None = None
     # One for each of ``registration.checks``, in their order.
     results: tuple[CheckResult, ...] = ()
-    # It leads its service. ``registration`` then has the tag ``leader``, which is not
-    # stored: see ``instances.elections``.
+    # True if it is its service's elected leader. ``registration`` then has the tag
+    # ``leader``, which is not stored; see ``instances.elections``.
     is_elected: bool = False
 
     @property
@@ -457,5 +473,5 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_cut_off(self) -> bool:
-        """True if its breaker keeps calls away."""
+        """True if its circuit breaker has ejected it."""
         return self.breaker is not None and self.breaker.state in CUT_OFF

@@ -1,4 +1,4 @@
-"""What the use cases need from outside; ``registry/node`` provides it."""
+"""The interfaces that the use cases depend on. ``registry/node`` implements them."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -19,9 +19,7 @@ from registry.model import NamedCheck
 
 
 class Consensus(Protocol):
-    """One replicated log, as the use cases see it. Deadlines are in ``Clock.now_s``
-    time.
-    """
+    """The replicated log, as the use cases see it. Deadlines use ``Clock.now_s``."""
 
     async def propose(
         self, command: bytes, *, deadline_s: float, schema: int = 1
@@ -56,7 +54,7 @@ class Consensus(Protocol):
         """
 
     async def read_barrier(self, *, deadline_s: float) -> int:
-        """Like ``barrier``, but cheaper: this replica's waiting commands may follow."""
+        """Like ``barrier``, but cheaper: it may overtake our queued commands."""
 
     async def catch_up(self, *, deadline_s: float) -> bool:
         """Like ``read_barrier``, but it never writes; False if it does not succeed."""
@@ -70,12 +68,14 @@ class Consensus(Protocol):
     def may_apply(self, part: bytes) -> bool:
         """False if no unapplied entry in this replica's log contains ``part``.
 
-        True while it joins, as the log on a lost disk may have been longer.
+        Always True while the replica is joining, as the log on its lost disk may have
+        been longer.
         """
 
     def view(self) -> ClusterView:
-        """Return the cluster as this replica sees it now. Cheap enough for each
-        request.
+        """Return this replica's current view of the cluster.
+
+        Cheap enough per request.
         """
 
 
@@ -95,7 +95,7 @@ class Roster:
 
 
 class AllMembers(Protocol):
-    """Asks all members, without a leader. Questions and answers may have 256 KiB."""
+    """Queries all members, and needs no leader. Each message may have 256 KiB."""
 
     def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
         """Let ``handler`` answer the questions on ``topic``, each within 10 s."""
@@ -103,17 +103,18 @@ class AllMembers(Protocol):
     async def ask(
         self, topic: str, body: bytes, *, deadline_s: float
     ) -> dict[str, bytes | None]:
-        """Return the answers by node id, also this replica's.
+        """Return the answers by node id, including this replica's.
 
-        None: the member is out of reach, late or too old, or its handler has failed.
+        An answer is None if the member is unreachable, too slow or runs too old a
+        version, or if its handler has failed.
         """
 
 
 class Operated(Consensus, AllMembers, Protocol):
     """The same log, with the operations for operators.
 
-    A change of the members may be repeated without harm. It raises ChangeRefused,
-    UnknownMember, AskAnotherMember or a subclass of NotReplicated.
+    Membership changes are idempotent. They raise ChangeRefused, UnknownMember,
+    AskAnotherMember or a subclass of NotReplicated.
     """
 
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
@@ -123,30 +124,30 @@ class Operated(Consensus, AllMembers, Protocol):
         """Remove a replica. Returns when the others have agreed."""
 
     async def finalize(self, *, deadline_s: float) -> int:
-        """Let everything be written that all members know; return that schema.
+        """Turn on the newest schema that all members support, and return it.
 
         Raises like ``propose``.
         """
 
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
-        """Return the present state as the pieces of a file; ``at_ms``: wall time.
+        """Return a snapshot of the current state in pieces. ``at_ms`` is wall time.
 
-        Raises NoLeader before the disk was read.
+        Raises NoLeader if the replica has not loaded its state from disk yet.
         """
 
 
 class Clock(Protocol):
-    """Time, as an argument of everything that needs it."""
+    """The source of time. It is injected into everything that needs the time."""
 
     def now_s(self) -> float:
         """Monotonic seconds; deadlines are in this time (the event loop's)."""
 
     def wall_ms(self) -> int:
-        """Milliseconds since the epoch, UTC; for people only, nothing decides by it."""
+        """Milliseconds since the epoch, UTC. For display, not for measuring time."""
 
 
 class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One probe to be made: everything is resolved, nothing is looked up elsewhere."""
+    """One probe to run. It is self-contained: the prober looks nothing up."""
 
     kind: str
     host: str
@@ -154,9 +155,9 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     # http: a path that begins with a slash, or a URL; grpc: a service name.
     path: str
     timeout_s: float
-    # http: 0 takes any 2xx.
+    # http: 0 accepts any 2xx status.
     expected_status: int = 0
-    # The named check that it is for, which has further options of the probe.
+    # The named check that the probe belongs to. It holds further options for the probe.
     check: NamedCheck | None = None
     # The address that registered the check; empty if it is not known.
     origin: str = ""
@@ -179,23 +180,25 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What one probe came to; ``cause`` is short, for people, and never empty."""
+    """The result of one probe. ``cause`` is a short text for people, never empty."""
 
     passed: bool
     cause: str
-    # Refused or without a route. It was quick to find out, so another try comes soon.
+    # The connection was refused or had no route. That is cheap to detect, so the probe
+    # is retried soon.
     is_unreachable: bool = False
-    # It says nothing of the target: something of the registry failed.
+    # The registry itself failed, so the result says nothing about the target.
     is_inconclusive: bool = False
     # It passed, but with a warning.
     is_warning: bool = False
-    # How the body of a failed answer began, if it may be kept. Never logged.
+    # The start of a failed response's body, if it may be stored. Never logged.
     body: str = ""
-    # The HTTP status for which it failed, as ``cause`` has it; else 0.
+    # The unexpected HTTP status that ``cause`` mentions, or 0.
     wrong_status: int = 0
-    # How long the probe took in a worker, without the way there and back; else 0.
+    # How long the probe took inside a worker process, without the IPC. Otherwise 0.
     took_s: float = 0.0
-    # It is inconclusive only because the registry paused, so another try comes soon.
+    # Inconclusive only because the registry's process was paused, so the probe is
+    # retried soon.
     stood_still: bool = False
 
 
@@ -203,7 +206,7 @@ class Prober(Protocol):
     """Makes probes of every kind."""
 
     def probe(self, target: ProbeTarget) -> Awaitable[ProbeResult]:
-        """Probe once. It ends soon after the target's time-out, and never raises.
+        """Probe once. It ends soon after the target's timeout, and never raises.
 
         A probe in another process returns a plain future, which needs no task here.
         Cancelling it drops the probe.
@@ -224,13 +227,17 @@ class DutyObserver(TaskObserver, Protocol):
         """One probe was made by the leader's scheduler."""
 
     def observe_evictions(self, cause: str, count: int) -> None:
-        """Leases were ended: ``lease_expired``, or ``deregister_after``."""
+        """Registrations were evicted by ``lease_expired`` or ``deregister_after``."""
 
     def observe_hold(self) -> None:
         """The leader began to hold evictions back (mass expiry)."""
 
     def observe_opinion(self, result: str) -> None:
-        """``given`` (we answered), ``agreed`` or ``disagreed`` (we had asked)."""
+        """Count a second opinion on a failed probe.
+
+        ``result`` is ``given`` if we gave it, or ``agreed`` or ``disagreed`` if we
+        asked.
+        """
 
     def observe_revivals(self, count: int) -> None:
         """Heartbeats through this replica brought expired registrations back."""
@@ -243,13 +250,13 @@ class RoutingObserver(TaskObserver, Protocol):
         """An instance of a service was picked by this policy."""
 
     def observe_no_instance(self, reason: str) -> None:
-        """None could be: ``unknown_service`` or ``no_available_instance``."""
+        """A pick failed with ``unknown_service`` or ``no_available_instance``."""
 
     def observe_panic(self) -> None:
-        """A pick fell on an instance that is cut off: nothing else was left."""
+        """A pick returned an ejected instance, because no other was left."""
 
     def observe_report(self, outcome: str, count: int) -> None:
-        """So many calls ended like this."""
+        """``count`` calls were reported with this outcome."""
 
     def observe_transition(self, before: str, after: str, reason: str) -> None:
-        """This leader moved a breaker; ``reason`` is an Event of the breaker's."""
+        """This leader changed a breaker's state. ``reason`` is the breaker's Event."""

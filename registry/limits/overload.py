@@ -1,8 +1,8 @@
-"""Notices when this replica is overloaded: a heartbeat would have to wait too long.
+"""Detects when this replica is overloaded: a heartbeat would have to wait too long.
 
-That is so while the event loop is late, a queue on a heartbeat's way is long, or
-connections are refused. One long turn is no overload, so two looks in a row must agree.
-Leases then stand still (`health/leases/postponement.py`).
+The signs are that the event loop lags, that a queue on a heartbeat's path is long, or
+that connections are refused. One long turn is not an overload, so two checks in a row
+must agree. During an overload, leases do not expire (`health/leases/postponement.py`).
 """
 
 import asyncio
@@ -15,22 +15,22 @@ OVERLOAD = "overload"
 # Impatient clients give up after a second or two.
 LONG_WAIT_S = 0.5
 LOOK_EVERY_S = 0.1
-# An overload counts for this long after its last sign. The peers hear of it once a
-# second, and clients that gave up need a moment to return.
+# An overload is reported for this long after its last sign. The other replicas learn of
+# it only once a second, and clients that gave up need a moment to return.
 LINGERS_S = 3.0
-# Then operators are told.
+# Operators are warned once an overload has lasted this long.
 LASTS_S = 10.0 + LINGERS_S
 
 log = structlog.get_logger()
 
 
 class Overload:
-    """The state of one replica. It changes only while ``run`` runs."""
+    """The overload state of one replica. Only ``run`` updates it."""
 
     def __init__(self) -> None:
-        # Each returns how long the oldest item of a queue has waited.
+        # Each function returns how long the oldest item of a queue has waited.
         self.queues: list[Callable[[], float]] = []
-        # The server sets it whenever it turns a connection away.
+        # Set by the server whenever it refuses a connection.
         self.has_refused = False
         self.is_present = False
         self._is_lasting = False

@@ -28,11 +28,11 @@ class AccessLog:
         )
 
     def close(self) -> None:
-        """Give the last lines a moment."""
+        """Wait briefly for the last lines to be written."""
         self.lines.flush(FLUSH_S)
 
     def write(self, record: CallRecord) -> None:
-        """Add the line of a call that has ended, or drop it."""
+        """Queue the line for a call that has ended. It may be dropped under load."""
         request, took_s = record.request, time.monotonic() - record.began_s
         method = request_id = trace_id = ""
         if request is not None:
@@ -68,7 +68,7 @@ class AccessLog:
 
 
 class _RotatedFile:
-    """Appends to whichever file has the path now, so rotation needs no signal."""
+    """Reopens the path when the file was replaced, so rotation needs no signal."""
 
     def __init__(self, path: str) -> None:
         self._path = path

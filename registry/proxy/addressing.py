@@ -48,7 +48,7 @@ class Target(msgspec.Struct, frozen=True, gc=False):
     prefix: str
     # With the query, and encoded as the caller sent it.
     path: str
-    # True at the service's own port, where `Host` stays unchanged.
+    # True at a service's dedicated port, where `Host` is passed on unchanged.
     has_port: bool = False
 
 
@@ -65,7 +65,11 @@ def target_of(
     by_host: bool,
     only: UrlName | None = None,
 ) -> Target:
-    """Raises ProxyError. ``is_local``: on loopback. ``only``: the port's service."""
+    """Return the service and path that a request asks for. Raises ProxyError.
+
+    ``is_local`` is True if the port is on loopback. ``only`` is the service of a
+    dedicated port.
+    """
     if request.method == "CONNECT":
         detail = "the proxy opens no tunnels: call http://PROXY/SERVICE/PATH"
         raise ProxyError("method_not_allowed", detail)
@@ -148,7 +152,8 @@ def is_forwarded(request: web.BaseRequest) -> bool:
 
 def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
     if is_local:
-        # A page at a rebound name can add headers, but its Host has the proxy's port.
+        # A page that uses DNS rebinding can add headers, but its Host has the proxy's
+        # port.
         is_safe = is_forwarded(request) and host.port == 80 != _own_port(request)
     else:
         is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None
@@ -161,15 +166,17 @@ def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) 
 
 
 def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
-    """``registry/http/access/pages.py`` explains what browsers send."""
+    """Refuse a request from another site's page; see ``http/access/pages.py``."""
     headers = request.headers
     if is_forwarded(request):
-        return  # A server passes it on. A page would need a preflight, which we refuse.
+        # From a server: a page would need a CORS preflight for this header, which we
+        # refuse.
+        return
     if site := headers.get("Sec-Fetch-Site"):
         is_foreign = site not in ("same-origin", "none")
     elif origin := headers.get("Origin"):
         is_foreign = origin != f"http://{headers.get('Host')}"
-    else:  # Except at localhost, a page's GET looks like one from the address bar.
+    else:  # Except at localhost, a page's GET looks like a GET from the address bar.
         is_browser = headers.get("User-Agent", "").startswith("Mozilla/")
         is_foreign = is_browser and not is_localhost(host.name)
     if is_foreign:

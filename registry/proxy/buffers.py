@@ -5,8 +5,8 @@ size of reads bounds the memory. Each connection begins with small reads, and ma
 them while a shared budget lasts. No stream ever waits for another.
 
 A container's memory also includes the kernel's buffers. A receive buffer grows to
-megabytes while its stream is fast, and fills when it stalls. That growth has a budget,
-too.
+megabytes while its stream is fast, and fills when it stalls. That growth is limited by
+a second budget.
 """
 
 import asyncio
@@ -19,18 +19,19 @@ from registry.http.connections.sockets import freeze_receive_buffer, limit_unsen
 
 MIN_READ_BYTES, MAX_READ_BYTES = 12 * 1024, 192 * 1024
 SPARE_BYTES = 8 * 1024**2
-# A reader pauses its connection when twice as much waits, as after one full read.
+# A stream reader pauses its connection when twice this much is buffered, as after one
+# full read.
 BUFFER_BYTES = 5 * 1024
-# What the kernel holds unsent for a connection. The small size costs CPU time, so it
-# applies only beyond a few connections.
+# The limits on the unsent bytes that the kernel holds for a connection. The small limit
+# costs CPU time, so it applies only beyond FEW_CONNECTIONS.
 MIN_UNSENT_BYTES, MAX_UNSENT_BYTES, FEW_CONNECTIONS = 16 * 1024, 128 * 1024, 64
-# Linux begins with such a receive buffer. All together may grow by the spare bytes.
+# Linux's initial receive buffer, and the total by which all receive buffers may grow.
 KERNEL_FIRST_BYTES, KERNEL_SPARE_BYTES = 128 * 1024, 24 * 1024**2
 _MEASURE_EVERY_BYTES = 32 * 1024
 
 
 class ReadBudget:
-    """The budget and the one read buffer of a group of connections."""
+    """The budget, and the single read buffer, that a group of connections shares."""
 
     def __init__(self) -> None:
         self.spare_bytes = SPARE_BYTES
@@ -39,7 +40,10 @@ class ReadBudget:
         self.buffer = memoryview(bytearray(MAX_READ_BYTES))
 
     def limit(self, transport: asyncio.Transport, *, reads_rest: bool = False) -> None:
-        """Limit a new connection. ``reads_rest``: after an error, read what is left."""
+        """Limit a new connection.
+
+        With ``reads_rest``, read what is left after an error.
+        """
         if not transport.is_closing():
             transport.set_protocol(_LimitedReads(self, transport, reads_rest))
             # With this, ``drain`` returns only when the kernel has all bytes.
@@ -50,7 +54,7 @@ class ReadBudget:
 
 
 class _LimitedReads(asyncio.BufferedProtocol):
-    """Stands before a protocol, for which the event loop would read 256 kB at once."""
+    """Wraps a protocol to limit its reads. The event loop would read 256 kB at once."""
 
     def __init__(
         self, budget: ReadBudget, transport: asyncio.Transport, reads_rest: bool
@@ -79,7 +83,7 @@ class _LimitedReads(asyncio.BufferedProtocol):
             inner.buffer_updated(nbytes)
 
     def _limit_kernel(self) -> None:
-        """Let the receive buffer grow while it has taken less than is left."""
+        """Freeze the receive buffer once its growth exceeds the remaining budget."""
         budget, own = self._budget, self._socket
         grown = max(0, own.getsockopt(SOL_SOCKET, SO_RCVBUF) - KERNEL_FIRST_BYTES)
         budget.kernel_spare_bytes -= grown - self._grown_bytes
@@ -87,7 +91,8 @@ class _LimitedReads(asyncio.BufferedProtocol):
         freeze_receive_buffer(own, is_frozen=grown >= budget.kernel_spare_bytes)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        # An instance that refuses an upload closes, so a write may fail before we read.
+        # An instance that refuses an upload closes the connection, so a write may fail
+        # before we have read its response.
         if exc is not None and self._reads_rest:
             with suppress(OSError):
                 while count := os.readv(self._socket.fileno(), [self._budget.buffer]):

@@ -1,4 +1,4 @@
-"""The connections of callers: their bound, their errors, and their orderly end."""
+"""The connections of callers: their limit, their errors, and their graceful close."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -19,10 +19,11 @@ from registry.proxy.plain import plain_request
 from registry.proxy.short_calls import ShortCall, ShortCalls
 from registry.support.private_apis.request_handler import RequestHandler
 
-# Longer than any usual client's, so that we close no connection that it reuses.
+# Longer than any usual client's idle timeout, so that we never close a connection that
+# a client is about to reuse.
 IDLE_S = 3_600.0
 FIRST_REQUEST_S = 120.0
-_LOOK_EVERY_S = 0.05
+_POLL_EVERY_S = 0.05
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -43,9 +44,10 @@ class CallerConnections:
         self.most = most
         self.counters = counters
         self.reads = ReadBudget()
-        # For each, a test of whether it has a call in flight.
+        # For each connection, a function that returns True while it has a call in
+        # flight.
         self.open: dict[asyncio.Transport, Callable[[], bool]] = {}
-        # Refused ones, which stay open for a moment so that the refusal arrives.
+        # Refused connections. They stay open for a moment so that the refusal arrives.
         self.refused: set[asyncio.Transport] = set()
 
     def admit(self, transport: asyncio.Transport, is_busy: Callable[[], bool]) -> None:
@@ -57,7 +59,7 @@ class CallerConnections:
         self.reads.limit(transport)
 
     def count_busy(self) -> int:
-        """Return the calls in flight, with those whose answers are not sent yet."""
+        """Count the calls in flight, including those with an unsent response."""
         return sum(
             is_busy() or transport.get_write_buffer_size() > 0 or has_unread(transport)
             for transport, is_busy in self.open.items()
@@ -67,16 +69,16 @@ class CallerConnections:
         """Wait for the calls in flight, unless ``hurry`` is set; then close all."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + grace_s
-        await asyncio.sleep(_LOOK_EVERY_S)  # For requests that are on their way.
+        await asyncio.sleep(_POLL_EVERY_S)  # Let requests in transit arrive.
         while (
             (busy := self.count_busy()) and loop.time() < end_s and not hurry.is_set()
         ):
-            await asyncio.sleep(_LOOK_EVERY_S)
+            await asyncio.sleep(_POLL_EVERY_S)
         if busy:
             log.warning("Proxy ends calls that have not finished", calls=busy)
         for transport in list(self.open):
             transport.abort()
-        await asyncio.sleep(_LOOK_EVERY_S)  # Their handlers end, and count the calls.
+        await asyncio.sleep(_POLL_EVERY_S)  # Let the handlers count their calls.
 
     def http_protocol(
         self, handler: Handler, short_calls: ShortCalls | None = None
@@ -100,7 +102,7 @@ class CallerConnections:
 
 
 def take_short_call(request: web.BaseRequest) -> ShortCall | None:
-    """Return a request's call if it was handed over. The handler must then end it."""
+    """Return a request's short call, if it was handed over. The handler must end it."""
     protocol = cast(_CallerProtocol, request.protocol)
     call, protocol.short = protocol.short, None
     return call
@@ -116,7 +118,8 @@ class _CallerProtocol(RequestHandler):
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
-            # The listener passes it on. On macOS, setting it fails after a reset.
+            # Inherited from the listening socket. On macOS, setting it fails after a
+            # reset.
             tcp_keepalive=False,
             keepalive_timeout=IDLE_S,
             access_log=None,  # type: ignore[arg-type]
@@ -128,15 +131,17 @@ class _CallerProtocol(RequestHandler):
         )
         self._connections = connections
         self.parse_leniently()
-        # What a caller that speaks HTTP/2 has sent.
+        # The bytes received so far, if the caller speaks HTTP/2.
         self._http2 = b""
         self._is_refused = False
         self._short_calls = short_calls
         self.short: ShortCall | None = None
-        # The requests that aiohttp has handled, and after which the connection stays.
+        # The number of requests that aiohttp has finished with the connection kept
+        # alive.
         self.handled = 0
-        # What the present request's body lacks, so 0 between two requests. It stays
-        # negative after a request that is not plain: only aiohttp knows its end.
+        # The bytes of the current request's body that are still to come; 0 between
+        # requests. It stays negative after a request that is not plain, because only
+        # aiohttp knows where that ends.
         self._missing_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -183,7 +188,8 @@ class _CallerProtocol(RequestHandler):
             return
         super().data_received(data)
         request = self.request
-        # aiohttp queues the error behind the request, which would wait for its body.
+        # aiohttp queues a parse error behind the current request, which would then wait
+        # for its body forever.
         if request is not None and self.has_queued and not request.content.is_eof():
             self.drop_queued()
             if not request.writer.output_size:
@@ -196,7 +202,7 @@ class _CallerProtocol(RequestHandler):
         if self.request is None:
             connections.on_refusal(error)
         self._is_refused = True
-        own.write(answer or _unasked_answer(error))
+        own.write(answer or _raw_response(error))
         if len(connections.refused) < connections.most:
             connections.refused.add(own)
             hang_up(own, self.loop)
@@ -243,7 +249,7 @@ class _CallerProtocol(RequestHandler):
         return response
 
 
-def _unasked_answer(error: ProxyError) -> bytes:
+def _raw_response(error: ProxyError) -> bytes:
     answer = error.response()
     body = cast(bytes, answer.body)
     return (

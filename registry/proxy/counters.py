@@ -13,7 +13,7 @@ from registry.proxy.errors import ProxyError
 
 LOG_EVERY_S = 10.0
 MAX_LABELED_SERVICES = 200
-# No service's name has brackets.
+# The label for all other services. No service's name has brackets.
 OTHER = "(other)"
 BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30)
 
@@ -24,7 +24,7 @@ log = structlog.get_logger()
 class ProxyCounters:
     """The totals since the start."""
 
-    # The answers of instances, by the first digit of their status.
+    # The responses of instances, by the first digit of their status.
     answers: Counter[int] = field(default_factory=Counter)
     # The proxy's own errors, by code.
     errors: Counter[str] = field(default_factory=Counter)
@@ -46,7 +46,7 @@ class ServiceCalls:
     """The calls to one service."""
 
     def __init__(self) -> None:
-        # With the zeros, so that Prometheus sees the first error as an increase.
+        # Start with zeros, so that Prometheus sees the first error as an increase.
         self.statuses = Counter(dict.fromkeys(("2xx", "4xx", "5xx", "none"), 0))
         # Not cumulative. The last one has no upper bound.
         self.buckets = [0] * (len(BUCKETS_S) + 1)
@@ -54,19 +54,19 @@ class ServiceCalls:
 
 
 class ServiceCounters:
-    """The calls by service. Callers can invent names, so those get no label."""
+    """Counts calls by service. Unknown names get no label: callers can send any."""
 
     def __init__(self, configured: Iterable[str] = ()) -> None:
         self.by_label = {name: ServiceCalls() for name in (OTHER, *configured)}
 
     def known(self, view: View | None, name: str) -> str:
-        """Return the name of a service that has a label or instances; else nothing."""
+        """Return a service's name if it has a label or instances, or else ""."""
         if view is not None:
             name = view.name
         return name if name in self.by_label or (view and view.entries) else ""
 
     def add(self, view: View | None, name: str, status: str, took_s: float) -> None:
-        """Count a call. ``view`` is None if the look-up of ``name`` has failed."""
+        """Count a call. ``view`` is None if the lookup of ``name`` has failed."""
         label = self.known(view, name) or OTHER
         calls = self.by_label.get(label)
         if calls is None:

@@ -1,4 +1,4 @@
-"""The proxy's own errors. A header tells them from the answers of services."""
+"""The proxy's own errors. A header distinguishes them from services' responses."""
 
 from http import HTTPStatus
 
@@ -57,7 +57,7 @@ class StaleConnection(ProxyError):
 
 
 class TokenRefused(ProxyError):
-    """The registry's 401. Its own advice would have the caller send a token."""
+    """The registry's 401, reworded: the proxy needs the token, not the caller."""
 
     def __init__(self, refusal: Refused) -> None:
         cause = "it has none" if refusal.code == TokenRequired.code else refusal.detail

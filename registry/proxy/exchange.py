@@ -30,13 +30,13 @@ MAX_LINE_BYTES = 32 * 1024
 
 
 class Exchange:
-    """One request and its answer. The answer may begin before an upload has ended."""
+    """One request and its response, which may begin before an upload has ended."""
 
     answer: RawResponseMessage
     body: StreamReader
 
     def __init__(self, connection: Connection, call: Call, limit_s: float) -> None:
-        """``limit_s``: how long the request may make no progress before its answer."""
+        """``limit_s`` is how long the request may stall before the response begins."""
         self._connection = connection
         self._call = call
         self._limit_s = limit_s
@@ -49,9 +49,10 @@ class Exchange:
     async def send(
         self, request: web.BaseRequest, head: bytes | None, body: bytes | None
     ) -> None:
-        """Send the request, and wait for its answer's head. Raises ProxyError.
+        """Send the request, and wait for the response headers. Raises ProxyError.
 
-        Without ``head``, it has been sent. Without ``body``, its body is streamed.
+        If ``head`` is None, the request has already been sent. If ``body`` is None, the
+        body is streamed.
         """
         call = self._call
         limit_s = min(self._limit_s, call.timeout_s or self._limit_s)
@@ -73,7 +74,7 @@ class Exchange:
                 if status == HTTPStatus.CONTINUE and body is None:
                     await ask_for_body(request)
         except HttpProcessingError as error:
-            # The rest of the message quotes the answer.
+            # The rest of the message quotes the response.
             cause = error.message.partition(":")[0]
             raise ProxyError(
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
@@ -107,7 +108,7 @@ class Exchange:
             self.writer.enable_chunking()
         call = self._call
         call.pause()
-        with suppress(OSError):  # The reader of the answer notices that, too.
+        with suppress(OSError):  # Reading the response will fail, too.
             while part := await self._next_part(request):
                 for piece in pieces(part, call):
                     await self.writer.write(piece, LIMIT=0)

@@ -1,4 +1,4 @@
-"""Writes the heads of relayed requests and answers. Pure.
+"""Writes the start line and headers of relayed requests and responses. No I/O.
 
 They are written from the received bytes. aiohttp's own writer would add headers, and
 drop bytes that are not UTF-8, such as those of a Latin-1 file name.
@@ -20,14 +20,14 @@ from registry.support.private_apis.parsers import SUFFIX, unhidden
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
-# These concern only one connection (RFC 9110, 7.6.1).
+# Hop-by-hop headers, which are not forwarded (RFC 9110, 7.6.1).
 _HOP_BY_HOP = frozenset(
     b"connection keep-alive proxy-connection proxy-authorization proxy-authenticate"
     b" te trailer upgrade http2-settings".split()
 )
 _NOT_IN_REQUESTS = _HOP_BY_HOP | {b"host", b"upgrade" + SUFFIX}
 _NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().encode()}
-# Without these, the receiver would read a body as the next message.
+# Never dropped: without these, the receiver would read a body as the next message.
 _FRAMING = frozenset((b"content-length", b"transfer-encoding"))
 _COOKIE_PATH = re.compile(rb"(?i)(.*;\s*path\s*=\s*)(/[^;]*)(.*)")
 _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
@@ -35,8 +35,9 @@ _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
-# These keep `Secure`, but add no cookie with the original path: some clients raise an
-# error when they look up a name that two cookies have.
+# A request with one of these headers gets cookies that keep `Secure`, but no second
+# cookie with the original path: some clients raise an error when two cookies share a
+# name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # W3C Trace Context. Only a later version than 00 may have more fields.
 _TRACEPARENT = re.compile(
@@ -79,9 +80,10 @@ def request_head(
     has_stream: bool,
     replaced: Mapping[str, str] | None = None,
 ) -> bytes:
-    """Return the head for an instance. ``has_stream``: the body is not read yet.
+    """Return the request line and headers to send to an instance.
 
-    An empty value in ``replaced`` removes that header.
+    ``has_stream`` means that the body has not been read yet. An empty value in
+    ``replaced`` removes that header.
     """
     headers, host = request.headers, host_header(instance.netloc)
     if target.has_port:
@@ -95,7 +97,7 @@ def request_head(
         head += _raw("".join(f"{k}: {v}\r\n" for k, v in replaced.items() if v))
     if is_websocket(request):
         head += UPGRADE
-        # Many servers take a WebSocket only if its origin is their `Host`.
+        # Many servers accept a WebSocket only if its `Origin` matches their `Host`.
         if headers.get("Origin") == f"http://{headers.get('Host')}":
             dropped |= {b"origin"}
             head += _raw(f"Origin: {instance.scheme}://{host}\r\n")
@@ -110,14 +112,18 @@ def answer_head(
     *,
     rewrites_cookies: bool,
 ) -> bytes:
-    """Return the head for the caller, without its framing and its empty last line."""
+    """Return the status line and headers for the caller.
+
+    Transfer-Encoding, Connection and the final empty line are left to the relay.
+    """
     head = _raw(f"HTTP/1.1 {answer.code} {answer.reason}\r\n")
     dropped = _dropped(_NOT_IN_ANSWERS, answer.headers.getall("Connection", ()))
     if location := answer.headers.get("Location"):
         dropped |= {b"location"}
         location = _through_proxy(location, request.host, target.prefix, instance)
         if target.has_port and instance.scheme == "https" and not is_forwarded(request):
-            # The instance joins our `Host` with its own scheme.
+            # The instance builds the URL from our `Host` and its own scheme, but we
+            # speak http.
             own = rf"^https(?=://{re.escape(request.host)}([/?#]|$))"
             location = re.sub(own, "http", location)
         head += _raw(f"Location: {location}\r\n")
@@ -154,12 +160,13 @@ def codings(answer: RawResponseMessage) -> bytes:
 def _with_cookie_prefix(
     headers: Iterable[tuple[bytes, bytes]], prefix: bytes, request: web.BaseRequest
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Put the prefix before each cookie's path that does not cover the service."""
+    """Add the prefix to each cookie's path, unless that already covers the service."""
     for name, value in headers:
         found = name.lower() == b"set-cookie" and _COOKIE_PATH.match(value)
         if found and found[2].rstrip(b"/ \t") not in (b"", prefix):
             yield name, found[1] + prefix + found[2] + found[3]
-            # The instance may know its prefix, or a server before us may hide it.
+            # Also keep the original cookie if the instance may know its prefix, or a
+            # server in front of us may hide the prefix.
             if not (found[2].startswith(prefix + b"/") or _may_be_relayed(request)):
                 continue
         yield name, value
@@ -181,7 +188,11 @@ def _without_secure(
 
 
 def _may_be_relayed(request: web.BaseRequest) -> bool:
-    """nginx adds no header by default, so its HTTP/1.0 and browsers count, too."""
+    """True if the request may have come through another server.
+
+    nginx adds no forwarding header by default, so HTTP/1.0 and a browser's User-Agent
+    count, too.
+    """
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
     return is_browser or request.version < (1, 1) or is_forwarded(request)
 
@@ -192,7 +203,7 @@ def _keeps_secure(request: web.BaseRequest) -> bool:
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:
-    """Let a redirect to the instance itself lead to its service."""
+    """Rewrite a redirect to the instance itself, so that it goes through the proxy."""
     found = _URL.fullmatch(location)
     assert found is not None
     scheme, at, path = found.groups()

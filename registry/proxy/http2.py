@@ -1,4 +1,4 @@
-"""Just enough HTTP/2 to tell a gRPC client that it is at the wrong port. Pure."""
+"""Just enough HTTP/2 to tell a gRPC client that it is at the wrong port. No I/O."""
 
 import struct
 
@@ -10,7 +10,7 @@ ADVICE = (
 )
 _HEADERS, _SETTINGS, _GOAWAY = 1, 4, 7
 _ACK, _END_OF_STREAM_AND_HEADERS = 1, 5
-# The length with the type, the flags, and the stream.
+# A frame header: the length and the type in one word, the flags, and the stream id.
 _FRAME = struct.Struct("!IBI")
 _MAX_BYTES = 4_096
 
@@ -23,7 +23,7 @@ GREETING = _frame(_SETTINGS) + _frame(_SETTINGS, _ACK)
 
 
 def refusal(received: bytes) -> bytes:
-    """Return the response to a connection's first call; empty until that has begun."""
+    """Return the refusal of a connection's first call, or b"" until that arrives."""
     at, stream = len(PREFACE), 0
     while not stream and at + _FRAME.size <= len(received):
         first, _, number = _FRAME.unpack_from(received, at)

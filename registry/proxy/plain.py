@@ -21,7 +21,7 @@ _MAX_HEADER_BYTES, _MAX_CACHED = 4_096, 64
 _LINE = re.compile(
     rb"(GET|POST|PUT|PATCH|DELETE) (/[\w.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1\r\n"
 ).match
-# These headers need more than copying.
+# Messages with these headers need more than copying, so they are not plain.
 _NOT_IN_REQUESTS = ("Expect", "Transfer-Encoding", "Upgrade")
 _NOT_IN_RESPONSES = ("Location", "Set-Cookie", "Transfer-Encoding", "Upgrade")
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
@@ -49,7 +49,7 @@ def plain_request(data: bytes) -> PlainRequest | None:
 
 
 def plain_response(data: bytes) -> tuple[int, bytes] | None:
-    """Return the status and the caller's bytes, if this is one whole plain response."""
+    """Return the status and the bytes to relay, if this is one whole plain response."""
     top, end, body = data.partition(END_OF_HEADERS)
     known = _response_headers(top) if end and len(top) <= _MAX_HEADER_BYTES else None
     if known is None or known[2] != len(body):

@@ -1,8 +1,9 @@
 """Connections to instances.
 
 Some servers, such as uWSGI, close each connection after one response without saying so.
-A request that is sent just before that close is lost. So the pool stops reusing the
-connections of such a *closer*, until one that it keeps idle as a probe stays open.
+A request that is sent just before that close is lost. So the pool stops reusing
+connections to such a server (a *closer*). Now and then it keeps one connection idle as
+a probe, and resumes reuse if that one stays open.
 """
 
 import asyncio
@@ -32,12 +33,13 @@ from registry.support.private_apis.response_handler import (
     RepairedResponseHandler,
 )
 
-# Shorter than any usual server's, so that none closes a connection that we reuse.
+# Shorter than any usual server's idle timeout, so that a server never closes a
+# connection that we are about to reuse.
 IDLE_S = 1.0
 PROBE_EVERY_S, PROBE_S = 5.0, 1.5
 _MAX_CACHED = 1_024
 
-# Adds an idle connection to those of its origin.
+# Returns a connection to the pool of idle connections for its origin.
 Keep = Callable[[str, Connection], None]
 
 
@@ -59,7 +61,7 @@ class InstanceProtocol(RepairedResponseHandler):
     # True if the instance closed after one response, and left the next request unread.
     was_stale = False
     responses = 0
-    # As in `https://HOST:PORT`.
+    # In the form `https://HOST:PORT`.
     origin = ""
     short: Waiting | None = None
 
@@ -112,11 +114,13 @@ class InstanceProtocol(RepairedResponseHandler):
     def data_received(self, data: bytes) -> None:
         if self.short is not None and self.short.received(self, data):
             return
-        if self.idle_since_s and data:  # It would pass for the next response.
+        # Stray bytes would be mistaken for the next response.
+        if self.idle_since_s and data:
             self.close()
             return
         if self.awaits_head and data:
-            # The parser drops a whole answer if stray bytes follow in the same piece.
+            # Feed the headers separately: the parser drops a whole response if stray
+            # bytes follow it in the same chunk.
             self.awaits_head = False
             head, end, data = data.partition(b"\r\n\r\n")
             super().data_received(head + end)
@@ -131,7 +135,7 @@ class InstanceProtocol(RepairedResponseHandler):
 
 
 class InstancePool:
-    """Opens connections, and keeps idle ones. ``tls`` None: trust the system."""
+    """Opens and pools connections. Without ``tls``, the system's CAs are trusted."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
@@ -140,15 +144,18 @@ class InstancePool:
         self._connector = Connector(
             SystemResolver(),
             partial(InstanceProtocol, self._closers, self._keep),
-            # The system's authorities take 1 MB, which most proxies never need.
+            # Loaded lazily: the system's CAs take 1 MB, and most proxies never need
+            # them.
             lambda: tls or client_tls.system_https(),
             partial(ReadBudget().limit, reads_rest=True),
         )
         self._request_for = lru_cache(_MAX_CACHED)(self._new_request)
-        # By origin, the oldest first. The timer runs while there are any.
+        # The idle connections by origin, oldest first. The timer runs while there are
+        # any.
         self._idle: dict[str, deque[Connection]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        # By ``id``, as an instance has no hash.
+        # The cache of ``place_of``. It is keyed by ``id``, as an instance is not
+        # hashable.
         self._places: dict[int, tuple[Instance, str, str]] = {}
 
     def place_of(self, instance: Instance) -> tuple[Instance, str, str]:

@@ -50,7 +50,7 @@ class CallRecord:
 
     view: View | None = None
     status, error = 0, ""
-    # How long the caller has waited for the response headers, or in vain.
+    # How long the caller waited for the response headers, or until the call failed.
     response_s: float | None = None
     span: ProxySpan | None = None
 
@@ -71,7 +71,8 @@ class CallRecord:
 
     def __enter__(self) -> Self:
         if self._recorder.tracing and isinstance(self.request, web.BaseRequest):
-            # The whole path includes the name, so leave it out if ``service`` does.
+            # The full path includes the service's name. Use it only if ``service``
+            # shows that name, which may otherwise hold a password.
             path = self.request.rel_url.raw_path if self.service else self.path
             self.span = self._recorder.tracing.begin(self.request, path)
         return self
@@ -84,7 +85,8 @@ class CallRecord:
         elif isinstance(error, asyncio.CancelledError | OSError | EOFError):
             if error.args == ("tag_lost",):
                 self.error = "tag_lost"
-            elif self.status != HTTPStatus.SWITCHING_PROTOCOLS:  # Its usual end.
+            # That is how a WebSocket normally ends.
+            elif self.status != HTTPStatus.SWITCHING_PROTOCOLS:
                 self.error = self.error or CANCELLED
         elif error is not None:
             self.failed(ProxyError("internal_error", ""))
@@ -92,7 +94,7 @@ class CallRecord:
         self.end()
 
     def end(self) -> None:
-        """Write the span and the log line. ``with`` does this."""
+        """Write the span and the log line. Leaving the ``with`` block calls this."""
         if self.span is not None:
             known = self._recorder.services.known(self.view, self.name)
             self.span.end(known, self.status, self.error)
@@ -101,7 +103,7 @@ class CallRecord:
 
     @property
     def service(self) -> str:
-        """The registered name; else the caller's, unless that may hold a password."""
+        """The registered name, else the requested one unless it may hold a secret."""
         if self.view is not None:
             return self.view.name
         return "" if may_be_login(self.name) else self.name
@@ -117,7 +119,7 @@ class CallRecord:
         return None if self.span is None else self.span.begin_try(call, resend_count)
 
     def responded(self, status: int) -> None:
-        """Count the call now, as its body may last for days. 0: a TCP connection."""
+        """Count the call now, as its body may last for days. Status 0 means TCP."""
         self.status = status
         self._count(f"{status // 100}xx" if status else "connected")
 

@@ -1,4 +1,4 @@
-"""Sends a request to an instance of its service, and passes the answer back."""
+"""Sends a request to an instance of its service, and passes the response back."""
 
 import asyncio
 import time
@@ -37,11 +37,12 @@ from registry.proxy.websockets import relay_websocket
 
 # A body up to this length is kept, so that it can be sent again.
 MAX_KEPT_BYTES = 64 * 1024
-# The time for all connections of one call.
+# The total time that one call may spend on connecting, over all its tries.
 CONNECT_S = 10.0
-# The next trial call waits for this one. So it passes once its body has flowed so long.
+# The next trial call waits for the current one. So a trial counts as passed once its
+# body has flowed for this long.
 TRIAL_BODY_S = 0.5
-# It counts as given up once its body has stalled so long.
+# A trial call counts as given up once its body has stalled for this long.
 TRIAL_STALL_S = 5.0
 LOOK_EVERY_S = 0.05
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
@@ -50,16 +51,16 @@ _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 class Begun(Protocol):
     """A call that ``short_calls`` has handed over."""
 
-    # Its first try has begun, unless the pick has raised ``error``.
+    # The first try has begun, unless picking an instance has raised ``error``.
     attempts: Attempts
     error: Exception | None
-    # If the request has been sent: where, and how long it may wait for a response.
+    # If the request has been sent: its connection, and the timeout for the response.
     connection: Connection | None
     limit_s: float
 
 
 class _Sent(web.StreamResponse):
-    """Tells aiohttp that the answer is written, and whether to keep the connection."""
+    """Tells aiohttp that we wrote the response, and whether to keep the connection."""
 
     def __init__(self, *, keeps_alive: bool) -> None:
         super().__init__()
@@ -89,13 +90,13 @@ class HttpRelay:
     options: Options
     timeout_s: float
     rewrites_cookies: bool
-    # If True, each answer is the last one of its connection.
+    # If True, each response is the last one of its connection.
     is_stopping: bool = False
 
     def attempts(
         self, view: View, request: Request, target: Target, *, has_stream: bool
     ) -> Attempts:
-        """Return the tries of a request, of which none has begun."""
+        """Return the ``Attempts`` of a request, with no try begun yet."""
         return Attempts(
             self.services.calls,
             view,
@@ -120,7 +121,7 @@ class HttpRelay:
         record: CallRecord,
         begun: Begun | None = None,
     ) -> web.StreamResponse:
-        """Relay one request. Raises ProxyError, but only before an answer has begun."""
+        """Relay one request. Raises ProxyError only before the response has begun."""
         body: bytes | None
         if begun is None:
             view = await self.services.view(target.name, has_port=target.has_port)
@@ -167,7 +168,7 @@ class HttpRelay:
         record: CallRecord,
         begun: Begun | None,
     ) -> _Sent | None:
-        """Make the present try; return None if another one has begun."""
+        """Run the current try. Return None if it failed and a retry has begun."""
         call = attempts.call
         record.tries.append(call)
         try:
@@ -223,7 +224,8 @@ class HttpRelay:
         attempts.expect_body(answer.headers)
         trial = None
         if is_upgraded or kind.startswith(EVENT_STREAM):
-            # It may last for days, and its end at a deployment is no failure.
+            # Report it now: a stream may last for days, and its end at a deployment is
+            # not a failure.
             attempts.report_now()
         elif call.is_trial:
             trial = asyncio.create_task(_judge_trial(attempts))
@@ -277,7 +279,7 @@ class HttpRelay:
 
 
 async def _notice_hang_up(request: web.BaseRequest) -> None:
-    """While an instance takes no more of an upload, the caller's socket is not read."""
+    """Poll for a hang-up, as the caller's socket is not read while an upload stalls."""
     while (transport := request.transport) is not None:
         if has_hung_up(transport):
             transport.abort()
@@ -299,8 +301,9 @@ async def _judge_trial(attempts: Attempts) -> None:
 async def connected[T](attempts: Attempts, connecting: Awaitable[T]) -> T:
     """Await a connection. Raises ProxyError.
 
-    The only instance gets all the time for connections. If another one is listed
-    meanwhile, the wait ends early, so that time is left for a retry.
+    If a service has only one instance, that try gets the whole connect timeout. If
+    another instance is listed meanwhile, the wait ends early, so that time is left for
+    a retry.
     """
 
     def end_early() -> None:
@@ -328,7 +331,7 @@ def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:
 
 
 def _reset(request: web.BaseRequest) -> None:
-    """In HTTP/1.0, an orderly close would pass for the end of the body."""
+    """Reset an HTTP/1.0 connection: a normal close would look like the body's end."""
     if request.version < (1, 1) and (transport := request.transport) is not None:
         reset_at_close(transport)
         transport.abort()

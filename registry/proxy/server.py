@@ -122,7 +122,7 @@ async def serve(
             short = ShortCalls(
                 relay, recorder, number, by_host=settings.by_host, only=only
             )
-            # A span needs the context of a task.
+            # No short calls with tracing: a span needs the context of a task.
             protocol = connections.http_protocol(
                 handler, None if settings.tracing else short
             )
@@ -150,7 +150,7 @@ async def _stop_listening(
     listener: socket.socket,
     protocol: Callable[[], asyncio.Protocol],
 ) -> None:
-    """Serve the connections in the kernel's queue, too: closing would reset them."""
+    """Accept the connections in the kernel's backlog, which a close would reset."""
     waiting: list[socket.socket] = []
     with suppress(OSError):
         while len(waiting) < 2 * BACKLOG:

@@ -1,4 +1,4 @@
-"""The services that a proxy offers, and their lists."""
+"""The services that a proxy offers, and their lists of instances."""
 
 import asyncio
 import random
@@ -16,14 +16,15 @@ from registry.support.backoff import jittered
 # How long the first call to a service waits for the registry.
 LOOK_UP_S = 2.5
 LOAD_AGAIN_S = 1.0
-# A proxy gets arbitrary names, and each new view restarts the stream of changes.
+# The most services without instances that are watched. Callers can send arbitrary
+# names, and each new view restarts the stream of changes.
 MAX_EMPTY_VIEWS = 20
 
 log = structlog.get_logger()
 
 
 class Services:
-    """Finds the list of a called service. Without ``offered``, all are offered."""
+    """Finds a called service's instances. Without ``offered``, all are offered."""
 
     def __init__(self, calls: Calls, offered: Sequence[str] = ()) -> None:
         self.calls = calls
@@ -36,7 +37,7 @@ class Services:
             self.follow(name)
 
     def follow(self, name: UrlName) -> None:
-        """Let ``load_offered`` get a service's list, and keep it for good."""
+        """Have ``load_offered`` load a service's instances, and watch them for good."""
         self.missing[name] = "starting"
         self.calls.keep(name.name)
 
@@ -53,12 +54,15 @@ class Services:
         return self.calls.found(name if has_port else self._wanted(name))
 
     async def view(self, name: UrlName, *, has_port: bool = False) -> View:
-        """Return the list of a service, if it is offered. Raises ProxyError."""
+        """Return the view of a service's instances, if it is offered.
+
+        Raises ProxyError.
+        """
         wanted = name if has_port else self._wanted(name)
         return self.calls.found(wanted) or await self.look_up(wanted)
 
     async def look_up(self, name: UrlName) -> View:
-        """Return the list of any service. Raises ProxyError."""
+        """Return the view of a service, whether offered or not. Raises ProxyError."""
         try:
             return await self.calls.find(name, wait_s=LOOK_UP_S)
         except Unavailable as error:

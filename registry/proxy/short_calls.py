@@ -1,4 +1,4 @@
-"""The usual call, without a task: one read and one write in each direction.
+"""The fast path for simple calls: no task, and one read and write in each direction.
 
     plain request --> idle connection --> whole plain response --> caller
           |                  |                     |
@@ -30,14 +30,15 @@ from registry.proxy.pool import InstanceProtocol
 from registry.proxy.records import CallRecord, Recorder
 from registry.proxy.relay import HttpRelay
 
-# A longer call is handed over, or its caller's connection could pass for an idle one.
+# A call that takes longer is handed over, or aiohttp could mistake its caller's
+# connection for an idle one.
 MAX_SHORT_S = 60.0
 
 
 class CallerConnection(Protocol):
     """A caller's connection."""
 
-    # Its short call, until that ends or the handler takes it.
+    # The connection's short call, until it ends or aiohttp's handler takes it over.
     short: ShortCall | None
     wire: asyncio.Transport
 
@@ -70,7 +71,7 @@ class ShortCalls:
     def begin(
         self, caller: CallerConnection, request: PlainRequest, data: bytes
     ) -> bool:
-        """Begin the call that ``data`` asks for; False if it is no short one."""
+        """Begin the call in ``data``. Return False if it cannot be a short call."""
         relay, host = self.relay, request.headers.get("Host", "")
         try:
             target = plain_target(request.path, host, self._by_host, self._only)
@@ -101,7 +102,7 @@ class ShortCalls:
         return True
 
     def respond(self, wire: asyncio.Transport, response: bytes) -> None:
-        """Send a response, before aiohttp could handle a later request."""
+        """Queue a response. It is sent before aiohttp could handle a later request."""
         self._write_soon()
         self._responses.append((wire, response))
 
@@ -118,7 +119,7 @@ class ShortCalls:
         for call, request, target in requests:
             try:
                 is_sent = bool(call.data) and self._send(call, request, target)
-            except Exception:  # ``relay`` meets the same error, and reports it.
+            except Exception:  # ``relay`` will hit the same error, and report it.
                 is_sent = False
             if not is_sent:
                 call.hand_over()
@@ -164,7 +165,7 @@ class ShortCalls:
 class ShortCall:
     """One call. After the hand-over, it is the ``relay.Begun`` of its request."""
 
-    # What the pick has raised.
+    # The error from picking an instance, if any.
     error: Exception | None = None
     # None unless the request has been sent.
     connection: Connection | None = None
@@ -215,7 +216,7 @@ class ShortCall:
             self._caller.parse(data)
 
     def cancel(self) -> None:
-        """End the call, as its caller has gone before a handler has taken it."""
+        """End a call whose caller disconnected before a handler took it over."""
         self._leave()
         with suppress(asyncio.CancelledError), self.record, ExitStack() as at_end:
             if self.error is None:

@@ -1,4 +1,4 @@
-"""Describes calls as OpenTelemetry's semantic conventions for HTTP spans say. Pure."""
+"""Builds span attributes by OpenTelemetry's semantic conventions for HTTP. No I/O."""
 
 import re
 
@@ -12,7 +12,8 @@ Attributes = dict[str, str | int]
 
 KNOWN_METHODS = "CONNECT,DELETE,GET,HEAD,OPTIONS,PATCH,POST,PUT,QUERY,TRACE"
 MAX_TEXT_CHARS = 1_024
-# A parameter of a query. What has no value may be a token, so it counts as a value.
+# Matches a query parameter. One without a value may be a token, so it is redacted
+# whole.
 _PARAMETER = re.compile(r"([^&=]+=(?=[^&=]))?[^&]+")
 
 
@@ -61,7 +62,7 @@ def of_try(call: Call, resend_count: int) -> Attributes:
 
 
 def _original(request: web.BaseRequest, name: str) -> str:
-    """Return what a front server says of its own client's request, or nothing."""
+    """Return a field of Forwarded or X-Forwarded-*, or "" if there is none."""
     if request.forwarded and name in request.forwarded[0]:
         return request.forwarded[0][name]
     return request.headers.get(f"X-Forwarded-{name}", "").partition(",")[0].strip()

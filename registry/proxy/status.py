@@ -44,7 +44,7 @@ class ProxyStatus:
 
     @asynccontextmanager
     async def serving(self, listener: socket.socket) -> AsyncIterator[None]:
-        """Serve only these routes at a second port, which callers cannot fill."""
+        """Serve these routes at a second port, which has its own connection limit."""
 
         async def handle(request: web.BaseRequest) -> web.Response:
             return self.answer(request.path)
@@ -60,7 +60,11 @@ class ProxyStatus:
             await own.finish(0.0, asyncio.Event())
 
     def _why_not_ready(self) -> str:
-        """Old lists are no reason, or the registry's outage would stop every pod."""
+        """Return why the proxy is not ready, or "".
+
+        Stale instance lists do not count, or an outage of the registry would take down
+        every pod.
+        """
         if self.is_stopping:
             return "stopping\n"
         missing = self.services.missing.items()
@@ -84,7 +88,7 @@ class ProxyStatus:
             ("list_age_seconds", "How old these lists may be.", round(age_s, 3)),
             ("access_log_dropped_lines_total", "Lines that were lost.", dropped),
         )
-        # With the zeros, so that Prometheus sees the first error as an increase.
+        # Include zeros, so that Prometheus sees the first error as an increase.
         calls = {
             f"{n}xx": counters.answers[n] for n in (*range(1, 6), *counters.answers)
         }

@@ -1,8 +1,8 @@
 """TCP ports that each lead to one service.
 
 Each connection is one call, which is reported as soon as it is made. It counts as load
-until it ends. Unless both sides close it in order, both get a reset, so that neither
-takes a broken stream for a complete one.
+until it ends. Unless both sides close it cleanly, both get a reset, so that neither
+mistakes a broken stream for a complete one.
 """
 
 import asyncio
@@ -37,7 +37,8 @@ from registry.state.catalog.policies.policy import DEFAULT
 from registry.support.names.leader_tag import LEADER
 from registry.support.outbound.resolver import SystemResolver
 
-# How often to look for the error of a side that is not read, as after its half-close.
+# How often to poll for an error on a socket that we no longer read, as after its
+# half-close.
 LOOK_EVERY_S = 15.0
 
 
@@ -63,7 +64,8 @@ class TcpRelay:
         self._options = options
         self._resolver = SystemResolver()
         self._tasks: set[asyncio.Task[None]] = set()
-        # The connections by tag, each with its instance and the tags that it needs.
+        # The connections that depend on tags, by view. Each has its instance and the
+        # tags that the instance must keep.
         self._tagged: dict[View, dict[asyncio.Task[Any], tuple[str, Tags]]] = {}
 
     def accept(
@@ -110,7 +112,10 @@ class TcpRelay:
     async def _try(
         self, caller: _Side, attempts: Attempts, tags: Tags, record: CallRecord
     ) -> bool:
-        """Connect, and relay to the end; return False if another try has begun."""
+        """Connect and relay until the end.
+
+        Return False if a retry has begun instead.
+        """
         call = attempts.call
         record.tries.append(call)
         tags = _needed_tags(call, tags)
@@ -157,7 +162,7 @@ class TcpRelay:
 
 
 def _needed_tags(call: Call, asked: Tags) -> Tags:
-    """Add ``leader`` if the service's policy sends all calls there."""
+    """Add the tag ``leader`` if the service's policy sends all calls to the leader."""
     if LEADER in asked or LEADER not in call.instance.tags:
         return asked
     split = ordinary_split((call.view.policy or DEFAULT).routes)
@@ -165,7 +170,7 @@ def _needed_tags(call: Call, asked: Tags) -> Tags:
 
 
 def _holders(view: View, tags: Tags) -> set[str]:
-    """Return the instances that keep their connections by these tags.
+    """Return the instances that count as having these tags, and so keep connections.
 
     A frozen primary cannot remove a tag that it has set itself. So an unhealthy
     instance's tags count only while no healthy one has them.

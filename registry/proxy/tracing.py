@@ -23,7 +23,7 @@ from registry.proxy.span_attributes import KNOWN_METHODS, of_method, of_request,
 # How long a stopping proxy waits for the collector.
 FLUSH_S = 2.0
 _JSON_EXPORTER = "otlp_json_http"
-# These quote each invalid header of a caller.
+# These loggers would print every invalid trace header that a caller sends.
 _NOISY_LOGGERS = ("opentelemetry.trace.span", "opentelemetry.baggage.propagation")
 
 
@@ -31,7 +31,7 @@ class Tracing:
     """The SDK, set up by its standard variables."""
 
     def __init__(self, caller: str) -> None:
-        """A wrong variable may raise any error."""
+        """Set up the SDK. An invalid OTEL_ variable may raise any exception."""
         self.propagator = _propagator()
         self.methods = _words("OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS", KNOWN_METHODS)
         # Queries and dashboards may rely on the released name, `try SERVICE`.
@@ -71,7 +71,8 @@ class ProxySpan:
             if name in headers
         }
         self._callers_trace_id = trace_id_in(headers)
-        if not self._callers_trace_id:  # The SDK would take the first of several.
+        # The SDK would use the first of several headers.
+        if not self._callers_trace_id:
             carrier.pop("traceparent", None)
         self._method = of_method(request.method, tracing.methods)
         self._verb = request.method if request.method in tracing.methods else "HTTP"
@@ -92,7 +93,7 @@ class ProxySpan:
     def begin_try(self, call: Call, resend_count: int) -> dict[str, str]:
         """Make a try's span an HTTP client span, and return the headers to replace.
 
-        They have no baggage, so the caller's stays as is.
+        The headers include no baggage, so the caller's baggage passes unchanged.
         """
         if call.span is not None:
             call.span.set_attributes(self._method | of_try(call, resend_count))
@@ -100,16 +101,21 @@ class ProxySpan:
                 call.span.update_name(f"{self._verb} {call.service}")
         headers: dict[str, str] = {}
         span = call.span or self._span
-        # An SDK that is turned off gives the caller's own span: change nothing then.
+        # An SDK that is turned off returns the caller's own span. Change no header
+        # then.
         if not span.get_span_context().is_remote:
             own = trace.set_span_in_context(span, context.Context())
             self._tracing.propagator.inject(headers, own)
         if "traceparent" in headers and self.trace_id != self._callers_trace_id:
-            headers.setdefault("tracestate", "")  # It belongs to another trace.
+            # Drop the state of the caller's trace.
+            headers.setdefault("tracestate", "")
         return headers
 
     def end(self, service: str, status: int, error: str) -> None:
-        """``service``: only a registered name, as backends index the names of spans."""
+        """End the span.
+
+        Pass only a registered ``service``: backends index span names.
+        """
         span = self._span
         context.detach(self._token)
         if service:
@@ -117,7 +123,7 @@ class ProxySpan:
             span.set_attribute("registry.service", service)
         if status:
             span.set_attribute("http.response.status_code", status)
-        # A 4xx is no error of the server, even if the proxy itself has refused.
+        # A 4xx is not a server error, even if the proxy itself has refused the call.
         if status >= 500 or (error and status < 400):
             span.set_attribute("error.type", error or str(status))
             span.set_status(trace.StatusCode.ERROR)
@@ -125,7 +131,7 @@ class ProxySpan:
 
 
 def _propagator() -> CompositePropagator:
-    """Like OpenTelemetry's own, which fails as a whole if one format is missing."""
+    """Build the propagator. OpenTelemetry's own fails if one format is missing."""
     installed = entry_points(group="opentelemetry_propagator")
     names = _words("OTEL_PROPAGATORS", "tracecontext,baggage")
     if missing := [one for one in names if one not in (*installed.names, "none")]:
@@ -143,7 +149,7 @@ def _words(variable: str, default: str = "") -> list[str]:
 
 
 def _exporters() -> list[SpanExporter]:
-    """OTLP over HTTP is sent as JSON, which goes to the same URL as protobuf."""
+    """Build the exporters. OTLP over HTTP is always sent as JSON, to the usual URL."""
     installed = entry_points(group="opentelemetry_traces_exporter")
     protocol = os.environ.get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") or os.environ.get(
         "OTEL_EXPORTER_OTLP_PROTOCOL", ""

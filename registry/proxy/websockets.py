@@ -12,7 +12,7 @@ from registry.proxy.exchange import Exchange
 
 
 class _Unparsed:
-    """Takes the place of aiohttp's parser of frames."""
+    """Replaces aiohttp's frame parser, and passes the bytes on unparsed."""
 
     def __init__(self, protocol: Any) -> None:
         loop = asyncio.get_running_loop()
@@ -36,7 +36,7 @@ async def relay_websocket(request: web.BaseRequest, exchange: Exchange) -> None:
     finally:
         sending.cancel()
         await asyncio.wait([sending])
-        with suppress(OSError):  # The caller's last frames.
+        with suppress(OSError):  # Flush the caller's last frames.
             await exchange.writer.write(from_caller.read_nowait(), drain=False)
 
 

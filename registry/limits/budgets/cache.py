@@ -1,8 +1,8 @@
-"""The one cache for everything that the protocols render from the catalog.
+"""The cache class for everything that the protocols render from the catalog.
 
-It accounts for sizes and evicts. Whether a value is still valid is its owner's
-business: each protocol has its own rule for that. Each cache has its own bound, and
-the replica's budget (``memory_budget``) evicts earlier when memory is short.
+It tracks sizes and evicts. Invalidation is up to the cache's owner, as each protocol
+has its own rule for that. Each cache has its own size limit, and the replica's budget
+(``memory_budget``) evicts earlier when memory is short.
 """
 
 from collections import OrderedDict
@@ -18,7 +18,7 @@ LARGE_BYTES = 2 * 1024**2
 class Cache[K: Hashable, V](Evictable):
     """Bounded by the sum of its entries' sizes, which are usually bytes.
 
-    When an entry grows beyond the bound, the oldest entries are evicted. ``put``,
+    When the sum grows beyond the bound, the oldest entries are evicted. ``put``,
     ``touch`` and the end of ``using`` make an entry the newest one; ``get`` does not.
 
     Invariant: each key is either in ``_unused`` or in ``_users``.
@@ -55,7 +55,8 @@ class Cache[K: Hashable, V](Evictable):
         self._unused: OrderedDict[K, float] = OrderedDict()
         self._users: dict[K, int] = {}
         self.size = 0
-        # The dictionary's own methods: a hit on the fast path costs no Python call.
+        # Bind the dict's own methods, so that a hit on the fast path costs no Python
+        # call.
         self.get = self._values.get
         self.values = self._values.values
         self._unit_bytes, self._extra_bytes = unit_bytes, extra_bytes
@@ -139,7 +140,7 @@ class Cache[K: Hashable, V](Evictable):
                     self._unused[key] = now_s()
 
     def is_in_use(self, key: K) -> bool:
-        """Return True if a block of ``using`` protects the entry."""
+        """Return True if a ``using`` block currently protects the entry."""
         return key in self._users
 
     def unused(self) -> Iterable[K]:

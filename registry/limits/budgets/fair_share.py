@@ -1,17 +1,18 @@
-"""The one rule for a limit that all clients share. Pure.
+"""The fairness rule for any limit that all clients share. No I/O.
 
     0 ------------- everyone -------------- limit -- ever lighter users -- reserve's end
 
-Up to the limit, anyone may take everything. There the heaviest user is refused, and the
-others go on in a reserve. As that fills, ever lighter users are refused, so a second
-client with a leak cannot use it up either. A user that holds nothing is refused last.
+Below the limit, any user may take any amount. At the limit, the heaviest user is
+refused, and the others continue in a reserve. As the reserve fills, ever lighter users
+are refused, so a second client with a leak cannot use it up either. A user that holds
+nothing is refused last.
 
-A user is a token's name, a ServiceAccount, or an address without tokens.
+A user is a token's name, a ServiceAccount, or, without tokens, an IP address.
 """
 
 from registry.state.catalog.limits import with_reserve
 
-# From this share of a limit on, the doctor and an alert name what fills it.
+# Above this share of a limit, `registry doctor` and an alert report what fills it.
 WARNING_SHARE = 0.8
 
 

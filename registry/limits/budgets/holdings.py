@@ -5,12 +5,13 @@ from itertools import islice
 
 from registry.limits.budgets.fair_share import is_refused
 
-# Searching all users is slow, so it waits until the heaviest has shrunk to this share.
+# Finding the heaviest user scans all users, so it is repeated only once the last one
+# found has shrunk to this share of its amount.
 SEARCH_AT_SHARE = 15 / 16
 
 
 class Holdings[T]:
-    """Things such as connections, by user. The owner's limit bounds all its maps."""
+    """Tracks things such as connections by user. The owner's limit bounds its size."""
 
     def __init__(self) -> None:
         self.used = 0
@@ -21,7 +22,10 @@ class Holdings[T]:
         self._heaviest, self._most = "", 0
 
     def put(self, user: str, thing: T, amount: int = 1) -> None:
-        """Count a thing for a user, instead of its former user and amount."""
+        """Count a thing for a user.
+
+        This replaces the thing's former user and amount.
+        """
         if thing in self._users:
             self.remove(thing)
         self._users[thing] = user
@@ -59,7 +63,7 @@ class Holdings[T]:
         return self._heaviest
 
     def sample(self, user: str, count: int) -> list[T]:
-        """Return some things of a user. Repeated calls go through all of them."""
+        """Return some of a user's things. Repeated calls cycle through all of them."""
         things = self._things.get(user, OrderedDict())
         found = list(islice(things, count))
         for thing in found:
@@ -67,7 +71,7 @@ class Holdings[T]:
         return found
 
     def refusal(self, user: str, limit: int) -> str:
-        """Return the end of a refusal's text, or "" if the user may take more."""
+        """Return the reason to append to a refusal, or "" if the user may take more."""
         if self.used < limit:
             return ""
         most = self.held_by(self.heaviest())
@@ -75,7 +79,7 @@ class Holdings[T]:
 
 
 def refusal(own: int, heaviest: int, used: int, limit: int) -> str:
-    """Like ``is_refused``, as the end of a refusal's text; "" if there is none."""
+    """Like ``is_refused``, but return the reason as text, or "" if not refused."""
     if not is_refused(own, heaviest, used, limit):
         return ""
     share = "none" if not own else "the most" if own >= heaviest else "some"

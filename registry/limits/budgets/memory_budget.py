@@ -1,18 +1,20 @@
-"""One budget of memory for all that a replica can rebuild, or do without.
+"""One memory budget for everything that a replica can rebuild, or do without.
 
-    | the program, replicated state, connections | figures | caches | free | reserve |
+    | the program, replicated state, connections | metrics | caches | free | reserve |
 
-The first part cannot be evicted, and its size is not known. So the budget measures the
-whole process, and has one rule: **caches and figures may take as much as is still
-free.** They settle at half of what the first part leaves, and shrink as that grows.
-A size that is estimated badly only moves this balance.
+"Metrics" are the traffic metrics of services (``Figures``). The first part cannot be
+evicted, and its size is not known. So the budget measures the whole process, and has
+one rule: **caches and traffic metrics may take as much as is still free.** They settle
+at half of what the first part leaves, and shrink as that part grows. A badly estimated
+size only shifts this balance.
 
-1. Caches give way first, beginning with the largest.
-2. Figures give way once the caches are down to their least share. Those of ended
-   services go first. They also go while all figures exceed ``ENDED_SHARE``, or a stream
-   of short jobs would crowd the caches out.
-3. Entries that a request uses, and the figures of a running release, never go. But
-   once nothing is free, a cache refuses to grow by entries above ``LARGE_BYTES``.
+1. Caches are evicted first, beginning with the largest.
+2. Traffic metrics are evicted once the caches are down to their minimum share. Those of
+   ended services go first. Those are also evicted while all traffic metrics exceed
+   ``ENDED_SHARE``, or a stream of short jobs would crowd the caches out.
+3. Entries that a request is using, and the traffic metrics of a running release, are
+   never evicted. But once nothing is free, a cache refuses new entries above
+   ``LARGE_BYTES``.
 """
 
 from abc import ABC, abstractmethod
@@ -28,21 +30,22 @@ USABLE_SHARE = 0.9
 # Memory counts as low until this share is free again, so the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
-# A process keeps much of the memory that it frees, and uses it again. So caches and
-# figures each get LEAST_SHARE even if less seems to be free, and LAST_SHARE if nothing
+# A process keeps much of the memory that it frees, and reuses it. So caches and traffic
+# metrics each get LEAST_SHARE even if less seems to be free, and LAST_SHARE if nothing
 # is free.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
-# Figures are evicted down to this share of their bound. Each eviction reads all their
-# names, so it should be rare.
+# Traffic metrics are evicted down to this share of their bound. Each eviction scans all
+# service names, so it should be rare.
 FIGURES_LEFT = 0.9
 
 
 class Evictable(ABC):
     """A cache. It adds itself to ``CACHES``."""
 
-    # The size beyond which large new entries are refused. The budget sets it (rule 3).
+    # Once the cache is larger than this, it refuses large new entries. The budget sets
+    # it (rule 3).
     max_used_bytes: float = inf
 
     @property
@@ -56,7 +59,7 @@ class Evictable(ABC):
 
 
 class Worth(IntEnum):
-    """The order in which the figures of services are evicted."""
+    """The order in which the traffic metrics of services are evicted."""
 
     ENDED = 0
     # The service has no instance, but people may look into its outage.
@@ -64,27 +67,27 @@ class Worth(IntEnum):
     RUNNING = 2
     # Calls of the service have failed in the last minute.
     FAILING = 3
-    # A running release is judged by these figures.
+    # A running release is judged by these traffic metrics.
     RELEASING = 4
 
 
 class Figures(Protocol):
-    """A table of figures by service. It shows what it has forgotten as unknown."""
+    """A table of traffic metrics by service. It reports evicted ones as unknown."""
 
     evictable_up_to: Worth
 
     @property
     def memory_bytes(self) -> int:
-        """An estimate of the memory that the figures take."""
+        """An estimate of the memory that the traffic metrics take."""
 
     def names(self) -> list[str]:
         """Return a copy of the services' names, oldest first."""
 
     def forget(self, name: str) -> None:
-        """Drop the figures of a service, if there are any."""
+        """Drop the traffic metrics of a service, if there are any."""
 
 
-# The limit is that of the process, so this set has all caches of the process.
+# All caches of the process. The set is global because the memory limit is, too.
 CACHES: WeakSet[Evictable] = WeakSet()
 
 
@@ -102,7 +105,8 @@ class MemoryBudget:
         self._figures = figures
         self._worth_of = worth_of
         self._caches = caches
-        # The size of the figures after each search that has found too few to evict.
+        # By worth: the size that remained after a search that found too little to
+        # evict.
         self._stuck_bytes: dict[Worth, int] = {}
         # True if the process has begun to use its reserve.
         self.is_low = False
@@ -117,7 +121,7 @@ class MemoryBudget:
         return sum([table.memory_bytes for table in self._figures])
 
     def enforce(self, resident_bytes: int) -> Iterator[None]:
-        """Evict, in steps, what does not fit while the process has this size."""
+        """Evict in steps whatever does not fit, given the process's resident size."""
         free_bytes = USABLE_SHARE * self.limit_bytes - resident_bytes
         self.is_low = free_bytes < self.is_low * RELIEF_SHARE * self.limit_bytes
         least_bytes = self.limit_bytes * (LAST_SHARE if self.is_low else LEAST_SHARE)
@@ -138,7 +142,10 @@ class MemoryBudget:
         yield from self._shrink_figures(0, Worth.FAILING)
 
     def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
-        """Evict the present excess in steps. What is added meanwhile may stay."""
+        """Evict the current excess in steps.
+
+        Entries that are added meanwhile may stay.
+        """
         caches = list(self._caches)
         excess_bytes = self.caches_bytes - to_bytes
         while caches and excess_bytes > 0:
@@ -153,7 +160,11 @@ class MemoryBudget:
             yield
 
     def _shrink_figures(self, to_bytes: float, up_to: Worth) -> Iterator[None]:
-        """After a search that has found too little, wait until the figures grow."""
+        """Evict traffic metrics with a worth of at most ``up_to``, in steps.
+
+        After a search that found too little to evict, search again only once they have
+        grown.
+        """
         size_bytes = self.figures_bytes
         stuck_bytes = min(size_bytes, self._stuck_bytes.pop(up_to, 0))
         if size_bytes <= max(to_bytes, stuck_bytes / FIGURES_LEFT):

@@ -1,7 +1,7 @@
 """Spreads long work over turns of the event loop, which Raft shares.
 
 A replica has one pacer, and all long work shares its budget of `TURN_S` in each turn.
-Each kind of work has a lane. A job looks at the budget between its steps, and waits in
+Each kind of work has a lane. A job checks the budget between its steps, and waits in
 its lane once the budget is used up:
 
     turn:  other callbacks | budget begins | waiting jobs | others, while time is left
@@ -27,17 +27,20 @@ from time import perf_counter
 
 TURN_S = 0.002
 GRACE_S = 0.0005
-# The items in one step, if each takes only microseconds.
+# The number of items per step, for items that take only microseconds.
 SLICE = 100
 # The most jobs of one lane to wake in a turn. Waking a thousand would fill the turn.
 MAX_WOKEN = 32
 
 
 class Pacer:
-    """The budget. Invariant: ``_end_turn`` is scheduled while ``until_s`` is set."""
+    """The time budget that all long jobs share in each turn of the loop.
+
+    Invariant: ``_end_turn`` is scheduled while ``until_s`` is set.
+    """
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        """``now_s`` must advance while a job works; the loop's own time may not."""
+        """``now_s`` must advance while a job runs. The loop's clock may not."""
         self.now_s = now_s
         # When the budget of this turn ends; 0 before the budget has begun.
         self.until_s = 0.0
@@ -76,7 +79,7 @@ class Pacer:
 
 
 class Lane:
-    """The jobs of one kind. None of its methods yields while the budget lasts."""
+    """The queue for one kind of job. No method suspends while the budget lasts."""
 
     def __init__(self, pacer: Pacer, name: str) -> None:
         self._pacer = pacer
@@ -115,7 +118,7 @@ class Lane:
     def slices[T](
         self, items: Iterable[T], size: int = SLICE
     ) -> AsyncIterator[list[T]]:
-        """Like ``paced``, in lists: for items that take only microseconds."""
+        """Like ``paced``, but yield lists: for items that take only microseconds."""
         left = iter(items)
         return self.paced(iter(lambda: list(islice(left, size)), []))
 

@@ -1,9 +1,10 @@
-"""Finds out, from a sample of names, which services or prefixes fill a limit. Pure.
+"""Finds out, from a sample of names, which services or prefixes fill a limit. No I/O.
 
-A leak fills one name, or invents names such as ``job-17``. So the names are split into
-*families*: single names, and the names below a prefix that do not stand out. Names
-whose next part has a digit, or is a folder, form families apart, so that a leak of
-``config/3f2a`` includes neither ``config/billing`` nor ``config/ec2/key``.
+A leak either fills one name, or generates names such as ``job-17``. So the names are
+split into *families*. A family is a single name, or all names under a prefix that are
+too light to stand out. Names whose next part has a digit, or is a folder, form separate
+families, so that a leak of ``config/3f2a`` includes neither ``config/billing`` nor
+``config/ec2/key``.
 """
 
 import re
@@ -13,9 +14,10 @@ from dataclasses import dataclass
 
 from registry.state.keys.store import common_prefix
 
-# Names are a family if none of their next parts has this share of them.
+# The names under a prefix form one family if no next part has this share of their
+# weight.
 STANDS_OUT = 0.1
-# The rest of a name counts as one part.
+# A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12
 
 _PARTS = re.compile(r"[^-_./:@ ]*[-_./:@ ]|.+", re.DOTALL)
@@ -45,7 +47,7 @@ class Census:
         self._single: dict[str, Family] = {}
         # By prefix, and by the shape of the next part.
         self._groups: dict[tuple[str, _Shape], Family] = {}
-        # The prefixes that stand out from their group.
+        # The prefixes that are heavy enough to be split off from their group.
         self._apart: set[str] = set()
         self._split(
             "", 0, [(parts_of(name), weight) for name, weight in weights.items()]
@@ -78,7 +80,8 @@ class Census:
         for shape, children in by_shape.items():
             weights = {p: sum([w for _, w in child]) for p, child in children.items()}
             rest = sum(weights.values())
-            # Many words at the top are the usual services of a platform.
+            # Do not group plain words at the top level: they are a platform's normal
+            # services.
             may_group = prefix or shape[0]
             for part in sorted(weights, key=weights.__getitem__, reverse=True):
                 if may_group and weights[part] < STANDS_OUT * rest:

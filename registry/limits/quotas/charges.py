@@ -1,18 +1,20 @@
-"""What each user has taken from a limit's reserve at this replica. Pure.
+"""Tracks what each user has taken from a limit's reserve at this replica. No I/O.
 
-Much of that is given back soon, as in a rollout, and often no user is known for that.
-So the use of the limit decides how much of the charges still counts. The recent ones
-give way first, so that replacements do not take over the charge of an earlier leak.
+Much of it is soon freed again, as in a rollout, and often we do not know which user
+freed it. So the limit's current usage decides what fraction of the charges still
+counts. Recent charges are forgiven first, so that instances that replace others do not
+inherit the charge of an earlier leak.
 """
 
 from collections import Counter
 
-# Beyond that, the smallest settled charges are forgotten, and new users have none.
+# Beyond this many users, the smallest settled charges are dropped, and new users are
+# not charged.
 MAX_USERS = 1_000
 
 
 class Charges:
-    """``excess`` is always the limit's use minus its maximum."""
+    """The charges by user. ``excess`` always means usage minus the limit's maximum."""
 
     def __init__(self) -> None:
         self._settled: dict[str, float] = {}
@@ -22,7 +24,7 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """The most that this replica has given out and not got back."""
+        """An upper bound on what this replica has granted and is still in use."""
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:
@@ -32,7 +34,7 @@ class Charges:
             self._recent[user] += amount
 
     def release(self, user: str, amount: int) -> None:
-        """Take back a charge of a user that has removed something."""
+        """Refund a user that has removed something."""
         recent = min(amount, self._recent[user])
         settled = min(amount - recent, self._settled.get(user, 0.0))
         if recent:
@@ -44,12 +46,12 @@ class Charges:
             self._settled_excess -= settled
 
     def of(self, user: str, excess: int) -> float:
-        """Return the part of a user's charges that is still taken."""
+        """Return the part of a user's charges that still counts."""
         settled, recent = self._still_taken(excess)
         return settled * self._settled.get(user, 0.0) + recent * self._recent[user]
 
     def settle(self, excess: int) -> None:
-        """Forget what has been given back."""
+        """Drop the charges that no longer count, and mark the rest as settled."""
         users = {*self._settled, *self._recent}
         charges = [(self.of(user, excess), user) for user in users]
         settled, recent = self._still_taken(excess)
@@ -58,7 +60,7 @@ class Charges:
         self._recent, self._recent_sum, self._settled_excess = Counter(), 0, excess
 
     def _still_taken(self, excess: int) -> tuple[float, float]:
-        """Return these shares of the settled and of the recent charges."""
+        """Return the fractions of the settled and recent charges that still count."""
         taken = max(0, min(excess, self._settled_sum + excess - self._settled_excess))
         recent = max(0, taken - self._settled_sum) / max(1, self._recent_sum)
         return min(1, taken / max(1, self._settled_sum)), min(1, recent)

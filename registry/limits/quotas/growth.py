@@ -1,14 +1,14 @@
-"""Finds the families of names (`census.py`) that have lately filled a limit.
+"""Finds the families of names (`census.py`) whose recent growth has filled a limit.
 
-A large family is no leak, and neither is one whose entries are all new after a rollout.
-So a family's growth is what it has gained since a *mark*, but no more than its entries
-that were written since then.
+A family is not a leak just because it is large, or because a rollout has replaced all
+its entries. So a family's growth is its net gain since a *mark*, capped at the weight
+of its entries that were written since then.
 
-A mark is a sample of the limit's content. A replica takes one at each of the upper
-levels through which the use rises, and compares with the mark two levels below the
-present one. If it has not seen that level, as after a restart, it compares with the
-first that it has seen. The entries' ages cannot replace a mark: after a rollout, a
-sound service is newer than the leak.
+A mark is a sample of the limit's content. A replica takes one whenever the usage rises
+into one of the upper levels, and compares with the mark two levels below the current
+level. If it has not seen that level, as after a restart, it compares with the first
+level that it has seen. The entries' ages cannot replace a mark: after a rollout, a
+healthy service is newer than the leak.
 """
 
 import math
@@ -21,22 +21,24 @@ from registry.limits.quotas.census import Census, parts_of
 from registry.limits.quotas.shared_limits import SAMPLE_SIZE, Measure, Sample, Thing
 from registry.ports import Clock
 
-# A level is 5 % of the limit. The reserve is part of the top level, so that what light
-# users take of it never displaces a leak.
+# A level is 5 % of the limit. The reserve belongs to the top level, so that light
+# users' use of the reserve never hides a leak's growth.
 TOP_LEVEL = 20
 LEVELS_BACK = 2
-# Lower levels matter only to a leak that passes several within one look.
+# No marks are taken below this level. They would matter only for a leak that passes
+# several levels between two checks.
 LOWEST_MARKED = 10
-# The mark of a steady level is renewed so often. A dip that is shorter, as in a rollout
-# that stops all instances first, changes no mark.
+# While the level is steady, its mark is renewed at this interval. A shorter dip, as in
+# a rollout that stops all instances first, changes no mark.
 STEADY_S = 600.0
-# In a census, the new names weigh so much more, so that a small leak stands out. If
-# there were fewer of them than ``LEAST_NAMES``, each would.
+# In a census, new names weigh NEW_FACTOR times as much, so that a small leak stands
+# out. At least the newest LEAST_NAMES are boosted; with fewer, each name would stand
+# out by itself.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
 class Grown(NamedTuple):
-    """A family, with its pattern as the name, and its shares of the growth and use."""
+    """A family (named by its pattern), with its shares of the growth and the usage."""
 
     family: Thing
     of_growth: float = 0.0
@@ -47,10 +49,11 @@ NOTHING = Grown(Thing("", ""))
 
 
 class Families:
-    """What has grown between two samples.
+    """The growth of each family between two samples.
 
-    Shares are of at least ``least_growth``, so that a small gain is no leak.
-    ``seen_share`` is how much of that the use has really grown.
+    Shares are relative to a total growth of at least ``least_growth``, so that a small
+    gain does not look like a leak. ``seen_share`` is the real growth divided by that
+    total.
     """
 
     def __init__(self, before: Sample, now: Sample, least_growth: float) -> None:
@@ -74,7 +77,8 @@ class Families:
             if (root := roots.get(family)) and family.name.startswith(root.name):
                 # `shop-green` may have replaced `shop-blue`.
                 gained = min(gained, root_has[root] - root_had[root])
-            # Two samples of a family that replaces its entries differ by chance.
+            # If a family replaces its entries, two samples of it differ by sampling
+            # noise.
             is_chance = gained <= 2 * math.sqrt(written[family] * used / SAMPLE_SIZE)
             share = 0.0 if is_chance else gained / growth
             self._grown[family] = Grown(family, share, weight / used)
@@ -100,7 +104,8 @@ class Marks:
         self._clock = clock
         self._by_level: dict[int, Sample] = {}
         self._level = 0
-        # When the mark of ``_level`` was taken, and when the use was last that high.
+        # When the mark of ``_level`` was taken, and when the usage last reached that
+        # level.
         self._marked_s = self._reached_s = -math.inf
 
     def follow(self) -> None:

@@ -2,12 +2,13 @@
 
     | program, log, connections, caches | quota: state, then the past | reserve |
 
-The process's size cannot serve here: it hardly shrinks after a leak is removed. The
-numbers are measured on a leader, and rounded up; see "Method" in
+The process's size cannot be used for the quota: it hardly shrinks after a leak is
+removed. The constants were measured on a leader, and rounded up; see "Method" in
 docs/operations/sizing.md.
 
-Records of the past do not count in the quota, as no client can remove them. They may
-use most of what the state leaves, and ``leases.trimming`` ends them beyond that.
+"The past" means historical records, such as tombstones and histories. They do not count
+towards the quota, as no client can remove them. They may use most of what the state
+leaves free, and ``leases.trimming`` deletes the excess.
 """
 
 from registry.state.catalog import past
@@ -34,12 +35,12 @@ PAST_BYTES = {
     Past.POLICIES: 500,
 }
 HISTORY_OF_SERVICE_BYTES = 200
-# Beside a full state, the past keeps this share of the quota.
+# Historical records keep this share of the quota even if the state fills all of it.
 LEAST_PAST_SHARE = 1 / 12
 
 
 def _allocated(size_bytes: int) -> int:
-    """Long texts and values leave gaps between them."""
+    """Add the heap fragmentation that long texts and values cause."""
     return size_bytes * 9 // 8
 
 
@@ -101,7 +102,7 @@ def state_bytes(catalog: Catalog, keys: Store, locks: Store) -> int:
 
 
 def quota_bytes(limit_bytes: int) -> int:
-    """Return the limit of ``state_bytes`` at a replica with so much memory.
+    """Return the limit on ``state_bytes`` for a replica with this memory limit.
 
     The state can exceed it by the reserve for light users.
 
@@ -112,7 +113,7 @@ def quota_bytes(limit_bytes: int) -> int:
 
 
 def past_bytes(catalog: Catalog) -> dict[Past, int]:
-    """Return the memory of each kind of record of the past, in constant time."""
+    """Return the memory of each kind of historical record, in constant time."""
     found = {k: size * past.count_of(catalog, k) for k, size in PAST_BYTES.items()}
     tombstones = catalog.tombstones
     for kind, kept in ((Past.GONE, tombstones.gone), (Past.ENDED, tombstones.ended)):
@@ -123,10 +124,11 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 
 
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
-    """Return what the past may take beside a state of ``used_bytes``.
+    """Return the memory left for historical records by a state of ``used_bytes``.
 
-    A tenth stays free, because records that are replaced all the time leave gaps. With
-    the whole quota, the past alone could make a replica report ``memory_low``.
+    A tenth stays free, because records that are replaced all the time fragment the
+    heap. With the whole quota, historical records alone could make a replica report
+    ``memory_low``.
 
     >>> [room_for_past_bytes(240, used) for used in (0, 140, 240)]
     [216, 90, 20]

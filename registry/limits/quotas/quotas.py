@@ -1,14 +1,14 @@
 """Applies ``budgets.fair_share`` to the replicated state, before a command is proposed.
 
 The catalog does not store the writer of a registration or a key. So once a limit is
-reached, a write weighs the sum of two shares:
+reached, the weight of a write is the sum of two shares:
 
 1. The share of its family of names in the latest growth (`growth.py`).
 2. Its user's share of the reserve (`charges.py`), which stops unrelated names.
 
-The state machine keeps the limits on counts. If it refuses a light user's command, the
-proposer repeats it with ``uses_reserve``. Only proposers keep the limit on memory, so
-any replica applies whatever the log has, and opens any snapshot.
+The state machine enforces the limits on counts. If it refuses a light user's command,
+the proposer repeats it with ``uses_reserve``. Only proposers enforce the limit on
+memory, so every replica can apply any log entry and load any snapshot.
 """
 
 import math
@@ -37,16 +37,19 @@ _ORDER = (
     ". What has grown the most is refused first, and then the clients that have taken"
     " the most from the reserve"
 )
-# Below this share of a limit, the commands on their way cannot fill the rest.
+# Below this share of a limit, the commands in flight cannot fill the rest.
 TIGHT_SHARE = 0.7
-# A rough size of what such a command adds.
+# Estimates what a command adds to the state: a fixed size, plus a factor on its logged
+# bytes.
 RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
-# Any user may fill this share of the reserve with what replaces something or returns.
+# Up to this share of the reserve, any user may write something that replaces an entry
+# or existed before.
 RETURNS_SHARE = 0.75
-# A state may be far beyond the limit without this replica's doing: it is older than the
-# limit, or that has fallen. A replica may then still give out its share of a reserve.
-SHARERS = 3
-_OF_FREQUENT_WRITES = (
+# The state can be far beyond the limit through no fault of this replica: it predates
+# the limit, or the limit was lowered. The replica may then still grant its share of a
+# reserve, assuming that this many replicas share it.
+SHARING_REPLICAS = 3
+_FREQUENT_WRITE_LIMITS = (
     Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
     Limit.KEYS, Limit.KEY_BYTES,
 )  # fmt: skip
@@ -74,7 +77,7 @@ class _Quota:
         charge = self.charges.of(user, max(used, self.measure.used()) - maximum)
         own = share + charge / max(1.0, reserve)
         self._heaviest = max(self._heaviest, own)
-        taken = max(0, min(used - maximum, SHARERS * self.charges.given))
+        taken = max(0, min(used - maximum, SHARING_REPLICAS * self.charges.given))
         is_free = is_return and taken < RETURNS_SHARE * reserve
         if not is_free and is_refused(own, self._heaviest, maximum + taken, maximum):
             self._is_refusing = True
@@ -83,7 +86,7 @@ class _Quota:
         return True
 
     def families(self) -> Families:
-        """Return what has grown, by a census of the last seconds."""
+        """Return the families' growth, from a census at most a few seconds old."""
         if (now_s := self._clock.now_s()) >= self._counted_s + CENSUS_EACH_S:
             self._counted_s, self._families = now_s, self.marks.families()
             self._heaviest = max(self._families.top.of_growth, LEAST_HEAVIEST_SHARE)
@@ -93,7 +96,7 @@ class _Quota:
         return self._families
 
     def filler(self) -> Grown:
-        """Return what stands out in the growth, or else the largest family."""
+        """Return the family that dominates the growth, or else the largest family."""
         families = self.families()
         top = families.top
         if self._is_refusing and families.seen_share > 0:
@@ -103,7 +106,7 @@ class _Quota:
 
 
 class Quotas:
-    """The shared limits, as one replica judges them."""
+    """Enforces the shared limits at one replica."""
 
     def __init__(
         self,
@@ -119,11 +122,11 @@ class Quotas:
         found = measures(catalog, keys, locks, lambda: self.quota_bytes)
         self._quotas = {name: _Quota(one, clock) for name, one in found.items()}
         self._memory = self._quotas[Limit.MEMORY]
-        self._of_frequent = [found[limit] for limit in _OF_FREQUENT_WRITES]
+        self._frequent_measures = [found[limit] for limit in _FREQUENT_WRITE_LIMITS]
         self._sources: list[Callable[[], Iterable[LimitUse]]] = []
-        # What ``is_tight`` has found at this index.
+        # The cached result of ``is_tight``, and the index at which it was computed.
         self._is_tight, self._index = False, -1
-        # What the accepted commands will add that are not applied yet.
+        # The estimated size of the commands that are accepted but not applied yet.
         self._pending_bytes = 0
 
     def add_source(self, source: Callable[[], Iterable[LimitUse]]) -> None:
@@ -136,7 +139,10 @@ class Quotas:
             quota.marks.follow()
 
     def uses(self) -> list[LimitUse]:
-        """Return how full each limit is. The fillers are not fit for every reader."""
+        """Return how full each limit is.
+
+        Not every client may see the fillers' names.
+        """
         found = []
         for limit, quota in self._quotas.items():
             used, maximum = quota.measure.used(), quota.measure.maximum()
@@ -149,11 +155,12 @@ class Quotas:
         return found + [use for source in self._sources for use in source()]
 
     def is_tight(self) -> bool:
-        """False if a frequent kind of write may skip ``growing``, as all has room."""
+        """True if a limit is near. Otherwise frequent writes may skip ``growing``."""
         if self._index != self._catalog.index:
             self._index = self._catalog.index
             self._is_tight = any(
-                one.used() >= TIGHT_SHARE * one.maximum() for one in self._of_frequent
+                one.used() >= TIGHT_SHARE * one.maximum()
+                for one in self._frequent_measures
             )
         return self._is_tight
 
@@ -161,9 +168,10 @@ class Quotas:
     def growing(
         self, user: str, thing: Thing, logged_bytes: int, *, is_return: bool = False
     ) -> Iterator[None]:
-        """Propose in this block what adds so much to the state. Raises MemoryFull.
+        """Reserve memory for a command that the block proposes. Raises MemoryFull.
 
-        ``is_return``: it replaces something, or was there before.
+        ``is_return`` means that the write replaces something, or restores what existed
+        before.
         """
         used, quota = (
             self._memory.measure.used() + self._pending_bytes,
@@ -184,7 +192,7 @@ class Quotas:
             self._pending_bytes -= size_bytes
 
     def deleted_key(self, user: str, size_bytes: int) -> None:
-        """Credit a user, so that replacing keys costs it nothing of a reserve."""
+        """Refund a user for a deleted key, so that replacing keys costs nothing."""
         self._quotas[Limit.KEYS].charges.release(user, 1)
         self._quotas[Limit.KEY_BYTES].charges.release(user, size_bytes)
         self._memory.charges.release(user, RECORD_BYTES + PER_LOGGED_BYTE * size_bytes)
@@ -197,7 +205,10 @@ class Quotas:
         return quota.admits(user, thing, amount, quota.measure.used())
 
     def advice(self, limit: Limit, thing: Thing) -> str:
-        """Return the end of a refusal. It names only the refused thing's own family."""
+        """Return the advice to append to a refusal.
+
+        It names only ``thing``'s family.
+        """
         family, of_growth, of_use = self._quotas[limit].families().of(thing)
         if max(of_growth, of_use) < 0.01:
             return f"{_ORDER}. `registry doctor` says what fills this limit"

@@ -17,14 +17,14 @@ from registry.state.keys.records import Pair, Session, Terms
 from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import FillerKind
 
-# It finds a share to within about 2 %, in some milliseconds.
+# A sample of this size estimates a share to within about 2 %, in a few milliseconds.
 SAMPLE_SIZE = 2_000
-# Weighing a large policy takes long.
+# Smaller, because estimating the size of a large policy is slow.
 POLICIES_SAMPLE_SIZE = 100
 
 
 class Limit(StrEnum):
-    """The names in responses and metrics."""
+    """The names of the limits, as they appear in responses and metrics."""
 
     MEMORY = "memory"
     REGISTRATIONS = "registrations"
@@ -41,7 +41,7 @@ class Limit(StrEnum):
 
 
 class Thing(NamedTuple):
-    """Something that counts in a limit. Only a session knows its ``owner``."""
+    """Something that counts towards a limit. Only sessions have an ``owner``."""
 
     kind: FillerKind
     name: str
@@ -49,22 +49,22 @@ class Thing(NamedTuple):
 
 
 def service(name: str) -> Thing:
-    """Return a service's registration, drain or expectation."""
+    """Return the ``Thing`` for a service's registration, drain or expectation."""
     return Thing("services", name)
 
 
 def registered(one: InstanceDescription) -> Thing:
-    """Return a registration, which may be the record of a machine."""
+    """Return the ``Thing`` for a registration, which may describe a machine."""
     return Thing("machines", one.machine[0]) if one.is_machine else service(one.name)
 
 
 def policy_of(name: str) -> Thing:
-    """Return a service's policy."""
+    """Return the ``Thing`` for a service's policy."""
     return Thing("policies", name)
 
 
 def session(terms: Terms) -> Thing:
-    """Return a session with these terms."""
+    """Return the ``Thing`` for a session with these terms."""
     return Thing("sessions", terms.name or terms.node, terms.owner)
 
 
@@ -81,7 +81,7 @@ Sample = list[Entry]
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """The weights of a sample add up to about ``used``."""
+    """Measures one limit. The weights in a sample add up to about ``used``."""
 
     used: Callable[[], int]
     maximum: Callable[[], int]
@@ -94,7 +94,10 @@ def measures(
     locks: LocksMachine,
     quota_bytes: Callable[[], int],
 ) -> dict[Limit, Measure]:
-    """Each function looks its store up again, as a snapshot replaces the stores."""
+    """Return the measure of each limit.
+
+    The functions look up their store on every call, as a snapshot replaces the stores.
+    """
 
     def registrations(
         total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
@@ -248,10 +251,10 @@ def _first_generation(one: StoredService) -> int:
 def _sample[T](
     items: Collection[T], entry_of: Callable[[T], Entry], total: int, count: int
 ) -> Sample:
-    """Draw one item from each of ``count`` equal stretches.
+    """Draw a stratified sample: one item from each of ``count`` equal ranges.
 
-    Items that were created together stand together, so their share is nearly exact. A
-    seed keeps the estimates steady while nothing changes.
+    Items that were created together are adjacent, so their share is nearly exact. A
+    fixed seed keeps the estimates steady while nothing changes.
     """
     found, random = list(items), Random(0).random
     if (step := len(found) / count) > 1:
