@@ -472,6 +472,6 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
         return 0 if self.breaker is None else self.breaker.epoch
 
     @property
-    def is_cut_off(self) -> bool:
+    def is_ejected(self) -> bool:
         """True if its circuit breaker has ejected it."""
         return self.breaker is not None and self.breaker.state in CUT_OFF

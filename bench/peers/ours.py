@@ -20,7 +20,7 @@ from bench.peers.processes import certificate
 from bench.peers.words import RegistryWords
 from registry.client import AsyncRegistry
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 NAME = "ours"
 SECURED_FOLDER = "secured"
@@ -54,7 +54,7 @@ def secured(
     setting: Setting,
     *,
     names: str = f"{TEAM}*",
-    more_rights: Sequence[Right] = (),
+    more_permissions: Sequence[Permission] = (),
     xds_ports: Sequence[int] = (),
     settings: Mapping[str, str] | None = None,
     tree: Path | None = None,
@@ -67,7 +67,7 @@ def secured(
     With ``readers``, the peer's servers are that many read replicas.
     """
     folder = setting.own_folder(SECURED_FOLDER)
-    tokens, token = tokens_file(folder, names, *more_rights, with_keys=True)
+    tokens, token = tokens_file(folder, names, *more_permissions, with_keys=True)
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
@@ -186,13 +186,16 @@ def with_token(folder: Path) -> tuple[dict[str, str], RegistryWords]:
 
 
 def tokens_file(
-    folder: Path, names: str, *more_rights: Right, with_keys: bool = False
+    folder: Path, names: str, *more_permissions: Permission, with_keys: bool = False
 ) -> tuple[dict[str, str], str]:
     token, digest = token_file.mint()
-    rights = {one: [names] for one in (Right.REGISTER, Right.DISCOVER, *more_rights)}
+    rights = {
+        one: [names]
+        for one in (Permission.REGISTER, Permission.DISCOVER, *more_permissions)
+    }
     text = ""
     if with_keys:  # They can be written only if some token is for backups.
-        rights[Right.WRITE_KEYS] = [names]
+        rights[Permission.WRITE_KEYS] = [names]
         backup = token_file.entry("backup", {}, admin=False, backup=True)
         text = backup % token_file.mint()[1]
     file = folder / "tokens.toml"

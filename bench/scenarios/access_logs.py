@@ -21,7 +21,7 @@ from bench.runs.results import Outcome, figure
 from bench.scenarios.filling import host
 from bench.scenarios.stage import Stage
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 NAME = "access-logs"
 WORKLOAD = (
@@ -65,7 +65,10 @@ def _replica(folder: Path) -> Iterator[tuple[ReplicaProcess, grpc.Channel]]:
     """Run three replicas; yield one of them, and a channel to its xDS port."""
     tls = Authority(folder).issue("replica", dns=("localhost",))
     file, (token, digest) = folder / "tokens.toml", token_file.mint()
-    rights = {right: ["*"] for right in (Right.REGISTER, Right.DISCOVER, Right.REPORT)}
+    rights = {
+        right: ["*"]
+        for right in (Permission.REGISTER, Permission.DISCOVER, Permission.REPORT)
+    }
     file.write_text(token_file.entry("gateway", rights, admin=False) % digest)
     xds = {node_id: f"{LOOPBACK}:{reserved_port()}" for node_id in "abc"}
 

@@ -23,7 +23,7 @@ from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.sides import ONE_CORE, fill, writing
 from bench.scenarios.stage import Stage
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 WORKLOAD = (
     "One replica has 4 or 10,000 tokens in its file, and as many with an expiry in the "
@@ -66,7 +66,7 @@ def run(stage: Stage) -> Outcome:
 
 def _add_to_file(peer: Peer, file: Path, count: int) -> list[str]:
     minted = [token_file.mint() for _ in range(count)]
-    rights = {Right.DISCOVER: [SERVICE]}
+    rights = {Permission.DISCOVER: [SERVICE]}
     entries = (
         token_file.entry(f"old-{number}", rights, admin=False) % digest
         for number, (_, digest) in enumerate(minted)

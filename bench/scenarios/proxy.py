@@ -29,7 +29,7 @@ from bench.runs.results import Figure, Outcome, Sample, cost, figure
 from bench.scenarios.ratios import NO_LIMITS, cpus, disturbances
 from bench.scenarios.sides import OURS, Side, cpu, interleaved, pace, setting
 from bench.scenarios.stage import Stage
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 NAME = "proxy"
 WORKLOAD = (
@@ -41,7 +41,7 @@ WORKLOAD = (
 CPU_LIMITS = {"envoy": (None, 1.0), "nginx": NO_LIMITS}
 MEMORY_MB = 60.0
 SMALL, LARGE = "small", "large"
-RIGHTS = (Right.REPORT, Right.POLICY)
+PERMISSIONS = (Permission.REPORT, Permission.POLICY)
 POLICY_PATH, POLICY = f"/services/{SMALL}/policy", {"balancing": {"policy": "adaptive"}}
 REQUEST = f"GET / HTTP/1.1\r\nHost: {SMALL}\r\n\r\n".encode()
 TRACED = REQUEST.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
@@ -60,7 +60,12 @@ def run(stage: Stage) -> Outcome:
     with ExitStack() as stack:
         xds_ports = stack.enter_context(ports(3))
         cluster = stack.enter_context(
-            secured(beside_load, names="*", more_rights=RIGHTS, xds_ports=xds_ports)
+            secured(
+                beside_load,
+                names="*",
+                more_permissions=PERMISSIONS,
+                xds_ports=xds_ports,
+            )
         )
         instances = []
         for name in "abc":

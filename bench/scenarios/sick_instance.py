@@ -41,7 +41,7 @@ from bench.runs.results import Figure, Outcome, cost
 from bench.scenarios.sides import setting
 from bench.scenarios.stage import Stage
 from registry.client.integrations.aiohttp import ServiceSession
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 NAME = "sick-instance"
 WORKLOAD = (
@@ -142,8 +142,8 @@ async def _round(
     async with AsyncExitStack() as stack:
         for number, cell in enumerate(ours + theirs):
             await cell.start(stack, f"cell-{number}")
-        rights = (Right.POLICY, Right.REPORT)
-        cluster = stack.enter_context(secured(own, names="*", more_rights=rights))
+        rights = (Permission.POLICY, Permission.REPORT)
+        cluster = stack.enter_context(secured(own, names="*", more_permissions=rights))
         _register(cluster, ours)
         caller = await _our_caller(stack, side, own, cluster)
         running = [(cell, caller) for cell in ours]

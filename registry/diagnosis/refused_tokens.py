@@ -4,6 +4,10 @@ Their clients keep running on cached instance lists, so nothing else shows the t
 until an instance moves. Each replica counts the refusals that it has sent, and the
 command line asks all replicas. Unknown tokens never get here, so an attacker cannot
 flood these tables.
+
+The refusal of an account's token is counted only if its signature was verified. If the
+removed entry was in the file, or was its issuer's last entry, a replica recognizes only
+the tokens that it has accepted since it started.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

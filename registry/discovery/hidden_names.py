@@ -28,14 +28,14 @@ def cause_for(cause: str, sees: Sees) -> str:
     return cause if sees(name) else cause_texts.replaced(address, "another service")
 
 
-def token_name_for(name: str, sees: Sees, *, shares_right: bool) -> str:
+def token_name_for(name: str, sees: Sees, *, shares_permission: bool) -> str:
     """Return the name of a token, or a placeholder if the client may not see it.
 
     A token is often named after its service, so its name can reveal that service.
     Clients that share a policy, a lock or a key may see each other's names:
-    ``shares_right`` means that the client has the permission that the token used.
+    ``shares_permission`` means that the client has the permission that the token used.
     """
-    return name if not name or shares_right or sees(name) else HIDDEN_TOKEN
+    return name if not name or shares_permission or sees(name) else HIDDEN_TOKEN
 
 
 def line_for(
@@ -44,6 +44,6 @@ def line_for(
     """Return a history entry without the names that the client may not see."""
     cause = cause_for(line.cause, sees)
     if (name := cause_kinds.author_in(cause)) is not None:
-        shown = token_name_for(name, sees, shares_right=may_set_policy)
+        shown = token_name_for(name, sees, shares_permission=may_set_policy)
         cause = cause.replace(by_author(name), by_author(shown), 1)
     return msgspec.structs.replace(line, cause=cause)

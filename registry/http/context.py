@@ -33,7 +33,7 @@ from registry.telemetry.metrics import Metrics
 # deadline. `consul lock` kills its child only after four failed reads. If each read
 # took the full deadline, the session could expire first. With no wait at all, Patroni
 # would retry in a tight loop.
-CUT_OFF_WAIT_S = 1.0
+PARTITIONED_WAIT_S = 1.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -143,7 +143,7 @@ class ServerContext(ReplicaContext):
         """Like ``deadline_s``, for a key-value request that waits for a leader."""
         wait_s = self.config.request_deadline_seconds
         if (self.view().contact_age_s or 0.0) > wait_s:
-            wait_s = min(wait_s, CUT_OFF_WAIT_S)
+            wait_s = min(wait_s, PARTITIONED_WAIT_S)
         return self.clock.now_s() + wait_s
 
     async def reach(self, wanted: Consistency = PLAIN) -> Provenance:

@@ -31,7 +31,7 @@ from registry.http.access.admission import Admit
 from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED, named_address
 from registry.http.access.gate import LOCAL, Gate, demand, demand_for_found
-from registry.http.access.grants import STRANGER, Grant, Right
+from registry.http.access.grants import STRANGER, Grant, Permission
 from registry.http.access.judged import JUDGED, Judged, judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Held, Stream, route_template
@@ -64,7 +64,9 @@ class Guard:
         by_page = type(request) is not PlainRequest and (
             pages.is_by_page(request) or (rule.is_secret and _is_by_browser(request))
         )
-        if rule.right is None or (gate.is_open and not rule.is_local and not by_page):
+        if rule.permission is None or (
+            gate.is_open and not rule.is_local and not by_page
+        ):
             return await handler(request)
         is_read = request.method in pages.READS
         is_logged = not rule.is_routine and not is_read
@@ -76,7 +78,7 @@ class Guard:
             deadline_s = None
             if rule.is_optional:
                 deadline_s = self._context.keys_deadline_s
-                admit = partial(self._admit_optional, request, rule.right, why)
+                admit = partial(self._admit_optional, request, rule.permission, why)
             elif why:
                 raise SentByPage(why)
             tokens, caller = gate.tokens, caller_of(request)
@@ -104,7 +106,7 @@ class Guard:
                 if is_sent or not judge_again(request):
                     break
         except RegistryError as error:
-            is_routine = error.is_routine and rule.right is not Right.ADMIN
+            is_routine = error.is_routine and rule.permission is not Permission.ADMIN
             is_denied = error.status in _DENIED and not _is_login_probe(request, error)
             if (is_logged and not is_routine) or is_denied:
                 path, client = route_template(request), client or error.client
@@ -120,8 +122,8 @@ class Guard:
             path = route_template(request)
             self._audit.done(request, path, client, answer.status, rule.kind)
         if type(answer) is Stream and (grant := judged_grant(request)):
-            patterns = grant.patterns(rule.right)
-            check = partial(_recheck_permission, request, rule.right, patterns)
+            patterns = grant.patterns(rule.permission)
+            check = partial(_recheck_permission, request, rule.permission, patterns)
             return msgspec.structs.replace(answer, check=check)
         return answer
 
@@ -133,32 +135,34 @@ class Guard:
         token: str | None,
         request: Request,
     ) -> Grant | None:
-        assert rule.right is not None
+        assert rule.permission is not None
         if rule.is_optional:
-            return self._admit_optional(request, rule.right, why, caller, token)
+            return self._admit_optional(request, rule.permission, why, caller, token)
         grant = self._context.gate.admit(caller, token)
         if rule.is_by_id:
-            demand_for_found(grant, rule.right, judged_service(request))
+            demand_for_found(grant, rule.permission, judged_service(request))
         else:
-            demand(grant, rule.right, *rule.services(request))
+            demand(grant, rule.permission, *rule.services(request))
         return grant
 
     def _admit_optional(
         self,
         request: Request,
-        right: Right,
+        permission: Permission,
         page_refusal: str,
         caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
         """Like ``Gate.admit_optional``, with checks for web pages and held queries."""
         gate = self._context.gate
-        grant = gate.admit_optional(caller, token, right)
+        grant = gate.admit_optional(caller, token, permission)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:
                 # The client of a held query would mistake "not found" for a change.
                 gate.admit(caller, token)
-                raise NotPermitted(f"the client {former.name!r} has lost its {right}")
+                raise NotPermitted(
+                    f"the client {former.name!r} has lost its {permission}"
+                )
         elif page_refusal:
             if not self._context.catalog.rules.keys:  # Answer as 0.3.0 did.
                 return STRANGER
@@ -178,24 +182,30 @@ class Guard:
 
     async def _judge(self, request: Request, rule: Rule, judged: Judged) -> None:
         """Raise like ``demand`` unless the client may send this request."""
-        assert rule.right is not None
+        assert rule.permission is not None
         request[JUDGED], grant = judged, judged.grant
         if grant is None:  # Without tokens, from another machine.
-            demand(None, rule.right, is_local=rule.is_local)
+            demand(None, rule.permission, is_local=rule.is_local)
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
                 # Only drains have a local rule, and a drain applies to an address.
                 service_id = await _meant(
-                    self._context, request, rule.right, grant, by_address=rule.is_local
+                    self._context,
+                    request,
+                    rule.permission,
+                    grant,
+                    by_address=rule.is_local,
                 )
-            if rule.right is not Right.DISCOVER:  # No permission allows writing a copy.
+            if (
+                rule.permission is not Permission.DISCOVER
+            ):  # No permission allows writing a copy.
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
             judged.service, judged.service_id = name, service_id
-            demand_for_found(grant, rule.right, name)
+            demand_for_found(grant, rule.permission, name)
         else:
-            demand(grant, rule.right, *rule.services(request))
+            demand(grant, rule.permission, *rule.services(request))
 
     async def _name_of(self, service_id: str) -> str:
         """Return the service of a registration.
@@ -219,32 +229,36 @@ async def full_id(context: ServerContext, request: Request) -> ServiceId:
     """
     if JUDGED in request:
         return ServiceId(request[JUDGED].service_id)
-    return await _meant(context, request, Right.DISCOVER, None, by_address=False)
+    return await _meant(context, request, Permission.DISCOVER, None, by_address=False)
 
 
 async def _meant(
-    context: ServerContext, request: Request, right: Right, grant: Grant | None,
-    *, by_address: bool,
-) -> ServiceId:  # fmt: skip
-    """Resolve a short id among the services for which the client has ``right``."""
+    context: ServerContext,
+    request: Request,
+    permission: Permission,
+    grant: Grant | None,
+    *,
+    by_address: bool,
+) -> ServiceId:
+    """Resolve a short id among the services for which the client has ``permission``."""
     sent, short_ids = ServiceId(request.match_info["service_id"]), context.short_ids
 
-    def covers(right: Right, service: str) -> bool:
-        return grant is None or grant.allows(right, service)
+    def covers(permission: Permission, service: str) -> bool:
+        return grant is None or grant.allows(permission, service)
 
-    if short_ids.is_exact(sent, partial(covers, right)):
+    if short_ids.is_exact(sent, partial(covers, permission)):
         return sent
     meant = partial(short_ids.meant, sent, by_address=by_address)
     is_read = request.method in pages.READS
-    if is_read and (found := await meant(partial(covers, right))):
+    if is_read and (found := await meant(partial(covers, permission))):
         return found
     if not is_read or grant is not None:
         # A replica that is behind may not know all registrations that the id fits.
         await context.reach(CONSISTENT)
     # If the client may only see the registration, resolve the id anyway, so that the
     # refusal names the missing permission.
-    found = await meant(partial(covers, right))
-    return found or await meant(partial(covers, Right.DISCOVER)) or sent
+    found = await meant(partial(covers, permission))
+    return found or await meant(partial(covers, Permission.DISCOVER)) or sent
 
 
 def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant | None:
@@ -278,11 +292,11 @@ def _page_refusal(request: Request, gate: Gate) -> str:
 
 
 def _recheck_permission(
-    request: Request, right: Right, patterns: tuple[str, ...]
+    request: Request, permission: Permission, patterns: tuple[str, ...]
 ) -> None:
     """Raise if a streaming client has lost the permission for one of its patterns."""
     if judge_again(request):
-        permit(request, right, *patterns)
+        permit(request, permission, *patterns)
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:
@@ -297,26 +311,26 @@ def _is_known_by_token(request: Request, gate: Gate) -> bool:
     return not gate.is_open and not caller_of(request).is_by_socket
 
 
-def permit(request: Request, right: Right, *services: str) -> None:
+def permit(request: Request, permission: Permission, *services: str) -> None:
     """Raise NotPermitted unless the client may do this for the services in the body."""
     if JUDGED in request:
-        demand(request[JUDGED].grant, right, *services)
+        demand(request[JUDGED].grant, permission, *services)
 
 
-def permit_found(request: Request, right: Right, *services: str) -> None:
+def permit_found(request: Request, permission: Permission, *services: str) -> None:
     """Like ``permit``, for services from the catalog that a refusal must not reveal."""
-    demand_for_found(judged_grant(request), right, *services)
+    demand_for_found(judged_grant(request), permission, *services)
 
 
-def may(request: Request, right: Right, service: str) -> bool:
+def may(request: Request, permission: Permission, service: str) -> bool:
     """Return True if the client may do this, for responses that depend on it."""
     grant = judged_grant(request)
-    return grant is None or grant.allows(right, service)
+    return grant is None or grant.allows(permission, service)
 
 
 def seen_by(request: Request) -> Sees:
     """Return a function that tells whether the client may discover a service."""
-    return partial(may, request, Right.DISCOVER)
+    return partial(may, request, Permission.DISCOVER)
 
 
 def judged_grant(request: Request) -> Grant | None:

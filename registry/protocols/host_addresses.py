@@ -42,7 +42,7 @@ MAX_REFRESHED_PER_S = 200
 # limit of the same size, so names whose server is dead do not delay new names.
 MAX_AT_ONCE = 32
 # How long readers may wait for the first lookup of a name.
-FIRST_LOOK_UP_S = 2.0
+FIRST_LOOKUP_S = 2.0
 _POLL_S = 0.01
 
 log = structlog.get_logger()
@@ -182,14 +182,14 @@ class HostAddresses(Listener):
         known = self._hosts.get(host)
         return None if known is None else known.addresses
 
-    async def first_look_ups(self, hosts: Sequence[str]) -> None:
+    async def first_lookups(self, hosts: Sequence[str]) -> None:
         """Wait until each of these names has been looked up once, with any result.
 
         These names are looked up before all others. A name that takes longer than
-        ``FIRST_LOOK_UP_S`` delays no later reader.
+        ``FIRST_LOOKUP_S`` delays no later reader.
         """
         now_s = asyncio.get_running_loop().time
-        deadline_s = now_s() + FIRST_LOOK_UP_S
+        deadline_s = now_s() + FIRST_LOOKUP_S
         while not self._scan.is_done and now_s() < deadline_s:
             await asyncio.sleep(_POLL_S)
         awaited: list[tuple[_Host, float]] = []

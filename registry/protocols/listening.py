@@ -10,7 +10,7 @@ from typing import Any
 from registry.config.settings import Address
 from registry.protocols.frontend import CannotListen
 
-LOOK_UP_S = 10.0
+LOOKUP_S = 10.0
 _HINTS = {
     errno.EACCES: "; ports below 1024 need root or CAP_NET_BIND_SERVICE: use {}",
     errno.EADDRINUSE: "; another program has this port",
@@ -20,7 +20,7 @@ _HINTS = {
 
 async def look_up(where: Address) -> tuple[socket.AddressFamily, tuple[Any, ...]]:
     """Return the address to bind. A name's first IPv4 address is preferred."""
-    async with asyncio.timeout(LOOK_UP_S):
+    async with asyncio.timeout(LOOKUP_S):
         found = await asyncio.get_running_loop().getaddrinfo(
             where.host, where.port, type=socket.SOCK_STREAM
         )

@@ -16,7 +16,7 @@ from registry.errors import (
     ServiceIdTaken,
     UnknownServiceId,
 )
-from registry.http.access.grants import EVERY, Right, home_of
+from registry.http.access.grants import EVERY, Permission, home_of
 from registry.http.access.rules import Rule
 from registry.http.guard import caller_of, judged_grant, origin_of, permit, user_of
 from registry.http.request import Request
@@ -35,13 +35,13 @@ from registry.support.names.labels import LABEL_NAMES
 MAX_TRIES = 20
 
 # These rules name no service: the writer finds it, and checks the permission for it.
-WRITE = Rule(Right.REGISTER)
-ROUTINE_WRITE = Rule(Right.REGISTER, is_routine=True)
+WRITE = Rule(Permission.REGISTER)
+ROUTINE_WRITE = Rule(Permission.REGISTER, is_routine=True)
 
 _OUR_RULES = {field.name: field.kind.check for field in registration.FIELDS}
 
 
-class Rights:
+class Permissions:
     """What the client of a request may register."""
 
     def __init__(self, request: Request) -> None:
@@ -49,7 +49,7 @@ class Rights:
         self._grant = grant = judged_grant(request)
         # True if the client may register this service.
         self.covers: Callable[[str], bool] = (
-            _any_name if grant is None else partial(grant.allows, Right.REGISTER)
+            _any_name if grant is None else partial(grant.allows, Permission.REGISTER)
         )
 
     def user(self) -> str:
@@ -58,15 +58,15 @@ class Rights:
 
     def permit(self, *names: str) -> None:
         """Raise NotPermitted unless the client may register these services."""
-        permit(self._request, Right.REGISTER, *names)
+        permit(self._request, Permission.REGISTER, *names)
 
     def permit_any(self) -> None:
         """Raise NotPermitted if the client may register no service at all."""
         grant = self._grant
-        if grant and not grant.is_admin and not grant.services.get(Right.REGISTER):
+        if grant and not grant.is_admin and not grant.services.get(Permission.REGISTER):
             raise NotPermitted(
                 f"the client {grant.name!r} may register no service: it needs the"
-                f" service in {Right.REGISTER} {home_of(grant)}"
+                f" service in {Permission.REGISTER} {home_of(grant)}"
             )
 
     def covers_all(self) -> bool:
@@ -75,14 +75,14 @@ class Rights:
 
     def reads_secrets(self) -> bool:
         """True if the client can read the secrets of all checks in a snapshot."""
-        return self._grant is None or self._grant.allows(Right.BACKUP, EVERY)
+        return self._grant is None or self._grant.allows(Permission.BACKUP, EVERY)
 
     def services(self) -> tuple[str, ...]:
         """Return the names, or prefixes with `*`, that the client may register."""
         grant = self._grant
         if grant is None or self.covers_all():
             return (EVERY,)
-        return grant.services.get(Right.REGISTER, ())
+        return grant.services.get(Permission.REGISTER, ())
 
     def if_narrow(self) -> tuple[str, ...] | None:
         """Return ``services``, or None if the client may register every service."""
@@ -124,21 +124,24 @@ def _from_elsewhere(check: NamedCheck) -> NamedCheck:
 async def with_secrets(
     sent: RegistrationRequest,
     context: Context,
-    rights: Rights,
+    permissions: Permissions,
     warn: Warn,
     deadline_s: float,
 ) -> RegistrationRequest:
     """Return a registration that ``is_written_back``, with the stored secrets."""
-    formers = await current_formers(sent, context, rights, deadline_s)
+    formers = await current_formers(sent, context, permissions, deadline_s)
     return hidden_values.restored(sent, formers, warn)
 
 
 async def current_formers(
-    sent: RegistrationRequest, context: Context, rights: Rights, deadline_s: float
+    sent: RegistrationRequest,
+    context: Context,
+    permissions: Permissions,
+    deadline_s: float,
 ) -> list[Registration]:
     """Catch up, and return the registrations that the client may have read."""
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
-    return hidden_values.formers_of(sent, context.catalog, rights.covers)
+    return hidden_values.formers_of(sent, context.catalog, permissions.covers)
 
 
 class BaseWriter:
@@ -148,12 +151,12 @@ class BaseWriter:
     Callers check the client's permissions before they call these methods.
     """
 
-    def __init__(self, context: Context, rights: Rights, warn: Warn) -> None:
+    def __init__(self, context: Context, permissions: Permissions, warn: Warn) -> None:
         self.context = context
         self.catalog = context.catalog
         self.registrar = context.registrar
-        self.scope = Scope(context.catalog, rights.covers)
-        self.rights = rights
+        self.scope = Scope(context.catalog, permissions.covers)
+        self.permissions = permissions
         self.warn = warn
         self.deadline_s = context.deadline_s()
 
@@ -171,20 +174,24 @@ class BaseWriter:
         """Write a registration. ``is_change`` means the client sent only a part."""
         if hidden_values.is_written_back(request):
             request = await with_secrets(
-                request, self.context, self.rights, self.warn, self.deadline_s
+                request, self.context, self.permissions, self.warn, self.deadline_s
             )
         # Only a client that may register all services may replace other services at its
         # address. Services without a port share no address.
-        rights = self.rights.if_narrow()
-        may_replace = may_replace and request.port != 0 and rights is None
+        permissions = self.permissions.if_narrow()
+        may_replace = may_replace and request.port != 0 and permissions is None
         before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
             # A partial change, as by an operator, must not unblock the registration's
             # names.
             request = replace(request, keeps_bars=True)
-        if before and before.host != request.host and not self.rights.reads_secrets():
+        if (
+            before
+            and before.host != request.host
+            and not self.permissions.reads_secrets()
+        ):
             request = hidden_values.without_moved_secrets(request, before, self.warn)
-        confined = self.rights.confined(request)
+        confined = self.permissions.confined(request)
         if (
             before
             and before.origin != confined.origin
@@ -196,9 +203,9 @@ class BaseWriter:
             confined,
             deadline_s=self.deadline_s,
             may_replace=may_replace,
-            rights=rights,
-            user=self.rights.user,
-            pod=self.rights.pod_at(request.host),
+            permissions=permissions,
+            user=self.permissions.user,
+            pod=self.permissions.pod_at(request.host),
         )
         self.warn_about(self.catalog.registration(service_id))
 

@@ -14,7 +14,7 @@ from registry.proxy.errors import ProxyError, TokenRefused
 from registry.support.backoff import jittered
 
 # How long the first call to a service waits for the registry.
-LOOK_UP_S = 2.5
+LOOKUP_S = 2.5
 LOAD_AGAIN_S = 1.0
 # The most services without instances that are watched. Callers can send arbitrary
 # names, and each new view restarts the stream of changes.
@@ -64,7 +64,7 @@ class Services:
     async def look_up(self, name: UrlName) -> View:
         """Return the view of a service, whether offered or not. Raises ProxyError."""
         try:
-            return await self.calls.find(name, wait_s=LOOK_UP_S)
+            return await self.calls.find(name, wait_s=LOOKUP_S)
         except Unavailable as error:
             raise ProxyError("registry_unavailable", str(error)) from None
         except NoInstance as error:
@@ -89,7 +89,7 @@ class Services:
 
     async def _check_registry(self) -> None:
         try:
-            await self.calls.check_access(LOOK_UP_S)
+            await self.calls.check_access(LOOKUP_S)
         except (Refused, Unavailable) as error:
             cause = str(error)
             if isinstance(error, Refused) and error.status == 401:

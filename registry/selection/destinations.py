@@ -219,7 +219,7 @@ class Destination(Struct, eq=False):
             if (mismatch := self._mismatch(instance, share)) != SUBSET:
                 break
         if mismatch in ("", ZONE):
-            if instance.breaker is not None and instance.is_cut_off:
+            if instance.breaker is not None and instance.is_ejected:
                 return instance.breaker.state.value
             if not instance.registration.weight:
                 return WEIGHT
@@ -278,7 +278,7 @@ class Destination(Struct, eq=False):
         chosen = _of_rank(members, rank, balancing.panic_pct)
         if not chosen:
             return None
-        is_panic = any(i.is_cut_off for i in chosen if i.breaker is not None)
+        is_panic = any(i.is_ejected for i in chosen if i.breaker is not None)
         risk = Risk.RETIRED if rank is Rank.HELD_BACK else self.split.risk(share)
         fields = (self._key, share, rank), share, tuple(chosen), is_panic, risk
         # In panic, the caller's zone cannot serve its calls alone.
@@ -305,14 +305,14 @@ def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instan
     healthy = [i for i in members if i.status is Status.HEALTHY]
     if rank is Rank.HELD_BACK:
         healthy = [i for i in healthy if i.registration.is_held_back]
-    usable = [i for i in healthy if i.breaker is None or not i.is_cut_off]
+    usable = [i for i in healthy if i.breaker is None or not i.is_ejected]
     left = [i for i in usable if i.registration.weight] or usable
     if rank is Rank.RESERVE:
         return (
             [] if left is usable else [i for i in usable if not i.registration.weight]
         )
     ejected = [
-        i for i in healthy if i.breaker and i.is_cut_off and not is_forced_open(i)
+        i for i in healthy if i.breaker and i.is_ejected and not is_forced_open(i)
     ]
     if rank is Rank.CUT_OFF:
         return [] if left else ejected

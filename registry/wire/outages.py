@@ -32,6 +32,8 @@ class DownService(Struct):
 
     service_name: Essential[str]
     since: Essential[Time]
+    # "ended" covers the problems `lost` and `crashing`, "failing" covers `unhealthy`
+    # and `calls_fail`, and "missed" covers `missed` and `unrouted`.
     reason: Essential[Reason]
     cause: str
     cause_kind: CauseKind

@@ -21,7 +21,7 @@ Changes = Mapping[str, str | None]
 Look = Callable[[], object]
 
 
-def rights_of(section: str) -> str:
+def permissions_of(section: str) -> str:
     """Return the rights that the page gives to a program's token."""
     return steps(section, PAGE, "toml")[0]
 

@@ -22,7 +22,7 @@ from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.ports import ReservedPorts
 from bench.launchers.waiting import MAX_WAIT_S
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
 
@@ -223,7 +223,7 @@ def running_twins(folder: Path) -> Iterator[Twins]:
     (token, digest), (own, own_digest) = token_file.mint(), token_file.mint()
     tokens = folder / "tokens.toml"
     tokens.write_text(
-        token_file.entry("client", {Right.WRITE_KEYS: ["*"]}, admin=False) % digest
+        token_file.entry("client", {Permission.WRITE_KEYS: ["*"]}, admin=False) % digest
         + token_file.entry("backup", {}, admin=False, backup=True)
         % token_file.mint()[1]
         + token_file.entry("test", {}, admin=True) % own_digest

@@ -20,7 +20,7 @@ from bench.launchers.waiting import wait_until
 from registry.commands.connect.envoy.command import envoy_config
 from registry.commands.operate.certificate import certificate
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.xds_callers import Document, Envoy
 
 ECHO = Path(__file__).parent / "programs" / "xds" / "echo.py"
@@ -69,7 +69,7 @@ class Site:
             for name, services in (("admin", []), ("all", ["*"]), ("named", NAMED)):
                 token, digest = token_file.mint()
                 (self.folder / name).write_text(token)
-                rights = {Right.DISCOVER: services, Right.REPORT: services}
+                rights = {Permission.DISCOVER: services, Permission.REPORT: services}
                 entry = token_file.entry(
                     name, rights if services else {}, admin=not services
                 )

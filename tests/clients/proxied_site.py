@@ -25,7 +25,7 @@ from tests.support.processes.releasing import secured_cluster
 from tests.support.registrations import registration
 
 # A way's name is also its token, and its name on the map.
-RIGHTS = {
+PERMISSIONS = {
     "proxy": 'discover = ["proxy-*"]',
     "gateway": 'discover = ["gateway-*"]',
     "envoy": 'discover = ["*"]\nreport = ["envoy-*"]',
@@ -164,5 +164,5 @@ def proxied_site(folder, released=()):
 
     with ExitStack() as stack:
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        cluster = secured_cluster(folder, patch, released, RIGHTS, settings)
+        cluster = secured_cluster(folder, patch, released, PERMISSIONS, settings)
         yield ProxiedSite(folder, stack.enter_context(cluster))

@@ -26,7 +26,7 @@ from bench.launchers.programs import Program
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, at_best_s, wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 PAGE = "docs/guides/consul-clients.md"
 # Of the TTL checks on that page.
@@ -112,7 +112,9 @@ class Site:
 
     # -- the registry
 
-    def start(self, *rights: Right, with_tls: bool = False, entries: str = "") -> str:
+    def start(
+        self, *rights: Permission, with_tls: bool = False, entries: str = ""
+    ) -> str:
         """Start the replicas. With rights they ask for tokens: return one with those.
 
         It may register `shop` only, and discover all, as the page advises.
@@ -122,7 +124,7 @@ class Site:
         if rights or entries:
             token, digest = token_file.mint()
             own, own_digest = token_file.mint()
-            scopes = {r: ["shop" if r is Right.REGISTER else "*"] for r in rights}
+            scopes = {r: ["shop" if r is Permission.REGISTER else "*"] for r in rights}
             file = self.folder / "tokens.toml"
             file.write_text(
                 token_file.entry("client", scopes, admin=False) % digest

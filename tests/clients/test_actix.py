@@ -17,7 +17,7 @@ from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import END_S, Program
 from bench.launchers.waiting import LOOK_EVERY_S, wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import SOURCES, installed
 from tests.clients.site import Site
 from tests.support.pages import block_with
@@ -119,7 +119,7 @@ def test_the_tests_build_with_the_crates_of_the_guide() -> None:
 
 
 def test_with_tokens_and_tls_it_stays_registered_until_sigterm(site: Site) -> None:
-    rights = {Right.REGISTER: ["checkout"], Right.DISCOVER: ["shop"]}
+    rights = {Permission.REGISTER: ["checkout"], Permission.DISCOVER: ["shop"]}
     (old, old_digest), (new, new_digest) = token_file.mint(), token_file.mint()
     old_entry = token_file.entry("old", rights, admin=False) % old_digest
     new_entry = token_file.entry("new", rights, admin=False) % new_digest

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from bench.launchers.programs import Program
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import SOURCES, installed
 from tests.clients.site import TTL_S, Site
 from tests.support.pages import example
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.clients
 
 # A program prints a line for each answer, and the test changes the list 12 times or so.
 MAX_ANSWERS = 50
-RIGHTS = (Right.REGISTER, Right.DISCOVER)
+PERMISSIONS = (Permission.REGISTER, Permission.DISCOVER)
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class Library:
     manage: tuple[str | Path, ...]
     settings: dict[str, str]
     # Of its token; without any the registry asks for none.
-    rights: tuple[Right, ...] = ()
+    rights: tuple[Permission, ...] = ()
 
 
 def python() -> Library:
@@ -48,13 +48,13 @@ def node() -> Library:
         ("node", "--eval", example("consul_shop.js"), "shop.js"),
         ("node", SOURCES / "node" / "manage.js"),
         {"NODE_PATH": str(installed("node") / "node_modules")},
-        RIGHTS,
+        PERMISSIONS,
     )
 
 
 def go() -> Library:
     folder = installed("go")
-    return Library((folder / "shop",), (folder / "manage",), {}, RIGHTS)
+    return Library((folder / "shop",), (folder / "manage",), {}, PERMISSIONS)
 
 
 def printed(program: Program) -> list[set[int]]:
@@ -137,7 +137,7 @@ def test_a_program_survives_its_first_replica_and_deregisters_at_sigterm(
 ) -> None:
     library, own = language(), site.ports.take()
     settings = {
-        "CONSUL_HTTP_TOKEN": site.start(*RIGHTS, with_tls=True),
+        "CONSUL_HTTP_TOKEN": site.start(*PERMISSIONS, with_tls=True),
         "SERVICE_REGISTRY_URL": site.urls,
         ca_setting: site.ca_file,
     }

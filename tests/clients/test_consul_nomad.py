@@ -14,7 +14,7 @@ from bench.launchers.programs import Program
 from bench.launchers.replica import COMMAND, ReplicaProcess
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import installed
 from tests.clients.site import PAGE
 from tests.support.machine.lan import Host, lan
@@ -82,7 +82,7 @@ class Fleet:
         self.token, self.digest = token_file.mint()
 
     def start_registry(self, stack: ExitStack, per_machine: str) -> None:
-        rights = {Right.REGISTER: ["*"], Right.DISCOVER: ["*"]}
+        rights = {Permission.REGISTER: ["*"], Permission.DISCOVER: ["*"]}
         tokens = self.folder / "tokens.toml"
         tokens.write_text(token_file.entry("nomad", rights, admin=False) % self.digest)
         settings = {

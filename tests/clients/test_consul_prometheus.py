@@ -5,7 +5,7 @@ import pytest
 
 from bench.launchers.http import try_ask
 from bench.launchers.ports import LOOPBACK
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site
 from tests.support.pages import block_with, replaced
@@ -19,7 +19,7 @@ POLLING_S = 1.0 + 5.0 + 5.0
 @pytest.mark.realtime
 def test_prometheus_scrapes_the_listed_instances(site: Site) -> None:
     prometheus = installed("conda") / "bin" / "prometheus"
-    token, address = site.start(Right.DISCOVER), f"{LOOPBACK}:{site.ports.take()}"
+    token, address = site.start(Permission.DISCOVER), f"{LOOPBACK}:{site.ports.take()}"
     shown = block_with("yaml", "consul_sd_configs", PAGE)
     file = site.folder / "prometheus.yaml"
     file.write_text(replaced(shown, {"localhost:8100": site.address, "TOKEN": token}))

@@ -6,7 +6,7 @@ from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import Program, spring_command
 from bench.launchers.waiting import wait_until
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import SPRING_START_S, installed
 from tests.clients.site import TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
@@ -26,7 +26,7 @@ def has_started(program: Program) -> bool:
 @pytest.mark.realtime
 def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
     folder = installed("spring")
-    token = site.start(Right.REGISTER, Right.DISCOVER)
+    token = site.start(Permission.REGISTER, Permission.DISCOVER)
     host, _, port = site.address.partition(":")
     ours = {"localhost": host, "8100": port, "TOKEN": token}
     shown = block_with("yaml", "acl-token", "docs/guides/spring.md")

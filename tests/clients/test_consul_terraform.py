@@ -8,7 +8,7 @@ from tests.clients.running import installed
 
 pytestmark = pytest.mark.clients
 
-RIGHTS = 'register = ["shop*"]\ndiscover = ["shop*"]\nwrite_keys = ["shop/*"]'
+PERMISSIONS = 'register = ["shop*"]\ndiscover = ["shop*"]\nwrite_keys = ["shop/*"]'
 RESOURCES = """
 terraform {
   required_providers {
@@ -108,7 +108,7 @@ output "read" {
 
 
 def test_plan_is_empty_after_each_apply_and_destroy_leaves_nothing(site):
-    (token,) = start_with_tokens(site, RIGHTS)
+    (token,) = start_with_tokens(site, PERMISSIONS)
 
     def tofu(*words):
         program = site.run(

@@ -6,7 +6,7 @@ import yaml
 
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site, answering
 from tests.clients.traefik import OFFLINE, default_certificate
@@ -21,7 +21,7 @@ POLLING_S = 0.1
 @pytest.mark.realtime
 def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
     traefik = installed("conda") / "bin" / "traefik"
-    token, port = site.start(Right.DISCOVER), site.ports.take()
+    token, port = site.start(Permission.DISCOVER), site.ports.take()
     ours = {":8080": f"{LOOPBACK}:{port}", "localhost:8100": site.address}
     shown = block_with("yaml", "consulCatalog", PAGE)
     settings = yaml.safe_load(replaced(shown, ours | {"TOKEN": token})) | OFFLINE

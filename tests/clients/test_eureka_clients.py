@@ -20,7 +20,7 @@ from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import END_S, Program, spring_command
 from bench.launchers.waiting import wait_until
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import installed
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import Shell, block_with, example, replaced
@@ -52,7 +52,11 @@ class Client(ABC):
     def __init__(self, site: Site, *, with_tls: bool = False) -> None:
         self.site = site
         self.folder = installed(self.installation)
-        ours = {"TOKEN": site.start(Right.REGISTER, Right.DISCOVER, with_tls=with_tls)}
+        ours = {
+            "TOKEN": site.start(
+                Permission.REGISTER, Permission.DISCOVER, with_tls=with_tls
+            )
+        }
         if with_tls:
             ours["http://eureka"] = "https://eureka"
         for port, url in zip((8100, 8110, 8120), site.cluster.urls, strict=True):

@@ -12,7 +12,7 @@ import pytest
 
 from bench.launchers.http import ask
 from registry.state.keys.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
-from tests.clients.configuration import rights_of, settings_of, start_with_tokens
+from tests.clients.configuration import permissions_of, settings_of, start_with_tokens
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
 from tests.clients.site import Site
@@ -90,7 +90,7 @@ def set_in_consul(url: str, entries: list[dict[str, object]]) -> None:
 
 
 def test_put_get_and_delete(site: Site) -> None:
-    kv = command_for(site, rights_of(SECTION))
+    kv = command_for(site, permissions_of(SECTION))
 
     kv("put", "-flags=42", "config/shop/colour", "red")
     kv("put", "config/shop/db/host", "-", given=b"db1")

@@ -7,7 +7,7 @@ from tests.clients.configuration import (
     expect,
     expect_no_change,
     expect_outages_change_nothing,
-    rights_of,
+    permissions_of,
     settings_of,
     slowest_change_s,
     start_with_tokens,
@@ -47,7 +47,7 @@ CYCLE = (
 
 def test_consul_template_follows_its_keys(site: Site) -> None:
     program = installed("consul-template") / "consul-template"
-    (token,) = start_with_tokens(site, rights_of(SECTION))
+    (token,) = start_with_tokens(site, permissions_of(SECTION))
     file, results = site.folder / "template.hcl", site.folder / "results"
     file.write_text(settings_of(site, SECTION, "hcl", token) + TEMPLATE)
     results.touch()

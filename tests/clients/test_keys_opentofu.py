@@ -11,7 +11,7 @@ import pytest
 from bench.launchers.programs import END_S, Program
 from bench.launchers.waiting import wait_until
 from tests.clients.configuration import (
-    rights_of,
+    permissions_of,
     settings_of,
     start_with_tokens,
     stored,
@@ -92,7 +92,7 @@ class Project:
 def test_a_large_state_is_stored_and_replaced(
     site: Site, gzip: str, pieces: int
 ) -> None:
-    (token,) = start_with_tokens(site, rights_of(SECTION))
+    (token,) = start_with_tokens(site, permissions_of(SECTION))
     project = Project(site, "project", token, f"-backend-config=gzip={gzip}")
 
     for seed in (1, 2):
@@ -108,7 +108,7 @@ def test_a_large_state_is_stored_and_replaced(
 
 
 def test_each_workspace_has_its_own_state(site: Site) -> None:
-    (token,) = start_with_tokens(site, rights_of(SECTION))
+    (token,) = start_with_tokens(site, permissions_of(SECTION))
     project = Project(site, "project", token)
     text = project.change_input(1)
     project.run(*APPLY)
@@ -127,7 +127,7 @@ def test_each_workspace_has_its_own_state(site: Site) -> None:
 
 
 def test_a_second_apply_is_refused_also_after_a_new_leader(site: Site) -> None:
-    tokens = start_with_tokens(site, rights_of(SECTION), rights_of(SECTION))
+    tokens = start_with_tokens(site, permissions_of(SECTION), permissions_of(SECTION))
     first, second = (Project(site, f"p{n}", token) for n, token in enumerate(tokens))
     try:
         running = first.begin_slow_apply()
@@ -143,7 +143,11 @@ def test_a_second_apply_is_refused_also_after_a_new_leader(site: Site) -> None:
 
 @pytest.mark.parametrize("by", ["the same token", "another token"])
 def test_force_unlock_frees_the_lock_of_a_killed_apply(site: Site, by: str) -> None:
-    rights = (rights_of(SECTION), rights_of(SECTION), 'write_keys = ["tofu/web*"]')
+    rights = (
+        permissions_of(SECTION),
+        permissions_of(SECTION),
+        'write_keys = ["tofu/web*"]',
+    )
     own, other, foreign = start_with_tokens(site, *rights)
     first = Project(site, "first", own)
     second = Project(site, "second", own if by == "the same token" else other)

@@ -13,7 +13,7 @@ from tests.clients.configuration import (
     expect,
     expect_no_change,
     expect_outages_change_nothing,
-    rights_of,
+    permissions_of,
     settings_of,
     slowest_change_s,
     start_with_tokens,
@@ -85,7 +85,7 @@ def trust(site: Site) -> str:
 @pytest.mark.heavy
 @pytest.mark.realtime
 def test_spring_follows_its_keys(site: Site) -> None:
-    (token,) = start_with_tokens(site, rights_of(SECTION))
+    (token,) = start_with_tokens(site, permissions_of(SECTION))
     shop = Application(site, token)
     write(site, {COLOUR: "red"})  # The folder was empty at the start.
     expect(shop.properties, "red absent absent")
@@ -113,7 +113,7 @@ def test_spring_follows_its_keys(site: Site) -> None:
 def test_spring_starts_with_an_optional_import(
     site: Site, *, has_rights: bool, has_leader: bool
 ) -> None:
-    rights = rights_of(SECTION) if has_rights else 'discover = ["*"]'
+    rights = permissions_of(SECTION) if has_rights else 'discover = ["*"]'
     (token,) = start_with_tokens(site, rights)
     write(site, {COLOUR: "red", "config/application/db/host": "not for shop"})
     if not has_leader:
@@ -128,7 +128,7 @@ def test_spring_starts_with_an_optional_import(
 
 
 def test_spring_gets_its_keys_once_there_is_a_leader(site: Site) -> None:
-    (token,) = start_with_tokens(site, rights_of(SECTION))
+    (token,) = start_with_tokens(site, permissions_of(SECTION))
     write(site, {COLOUR: "red"})
     for other in site.cluster.others(site.replica):
         other.kill()

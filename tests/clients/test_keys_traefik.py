@@ -9,7 +9,7 @@ from tests.clients.configuration import (
     Changes,
     expect,
     expect_outages_change_nothing,
-    rights_of,
+    permissions_of,
     settings_of,
     slowest_change_s,
     start_with_tokens,
@@ -38,7 +38,7 @@ def server(number: int, port: int | None) -> Changes:
 
 def test_traefik_follows_its_keys(site: Site) -> None:
     traefik = installed("conda") / "bin" / "traefik"
-    (token,), port = start_with_tokens(site, rights_of(SECTION)), site.ports.take()
+    (token,), port = start_with_tokens(site, permissions_of(SECTION)), site.ports.take()
     shown = settings_of(site, SECTION, "yaml", token)
     settings = yaml.safe_load(replaced(shown, {":8080": f"{LOOPBACK}:{port}"}))
     folder = site.folder / "traefik"

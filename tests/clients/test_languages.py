@@ -15,7 +15,7 @@ from bench.launchers.programs import spring_command
 from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.running import SOURCES, installed, on_path
 from tests.clients.site import Shop, Site, answering
 from tests.support.pages import TOP, Shell, block_with, replaced
@@ -82,7 +82,7 @@ def java_trust_options(site: Site, shell: Shell) -> str:
 def start_secured(site: Site) -> dict[str, str]:
     """Start replicas with tokens and TLS, and return the settings of `checkout`."""
     token, digest = token_file.mint()
-    rights = {Right.REGISTER: ["checkout"], Right.DISCOVER: ["shop"]}
+    rights = {Permission.REGISTER: ["checkout"], Permission.DISCOVER: ["shop"]}
     entry = token_file.entry("team", rights, admin=False) % digest
     site.start(with_tls=True, entries=entry)
     (site.folder / "token").write_text(f"{token}\n")
@@ -201,7 +201,7 @@ def test_spring_registers_and_calls_by_name(site: Site, is_secured: bool) -> Non
     configuration = block_with("yaml", "defaultZone", SPRING)
     settings = {}
     if is_secured:
-        token = site.start(Right.REGISTER, Right.DISCOVER, with_tls=True)
+        token = site.start(Permission.REGISTER, Permission.DISCOVER, with_tls=True)
         (site.folder / "shop.token").write_text(f"{token}\n")
         hosts = {
             f"host{number}:8100": url.removeprefix("https://")

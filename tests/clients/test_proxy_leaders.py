@@ -12,7 +12,7 @@ from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import END_S, Program
 from bench.launchers.replica import TOP
 from bench.launchers.waiting import wait_for, wait_until
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.patroni_server import NOT_AS_ROOT
 from tests.clients.running import installed
 from tests.clients.site import Site
@@ -43,7 +43,9 @@ asyncio.run(main())
 
 @pytest.fixture(autouse=True)
 def _replicas(site: Site) -> None:
-    token = site.start(Right.REGISTER, Right.DISCOVER, Right.REPORT, with_tls=True)
+    token = site.start(
+        Permission.REGISTER, Permission.DISCOVER, Permission.REPORT, with_tls=True
+    )
     (site.folder / "token").write_text(token)
 
 

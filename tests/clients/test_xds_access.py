@@ -7,7 +7,7 @@ import pytest
 
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.clients.xds_callers import FAILED, Envoy, envoy_config, reporting_config
 from tests.clients.xds_site import CALLS, SERVICES, XdsSite
 from tests.support.api.key_tokens import entry
@@ -20,7 +20,7 @@ def test_callers_get_what_their_token_permits(tmp_path: Path) -> None:
     with file.open("w") as entries:
         for name, services in (("admin", []), ("all", ["*"]), ("some", SERVICES)):
             tokens[name], digest = token_file.mint()
-            rights = {Right.DISCOVER: services} if services else {}
+            rights = {Permission.DISCOVER: services} if services else {}
             entries.write(token_file.entry(name, rights, admin=not services) % digest)
 
     with XdsSite(tmp_path) as site:

@@ -64,7 +64,7 @@ def _set_token(name, *tokens, expected=0):
     return commands.SetToken(name=name, expected=expected, tokens=tokens, at_ms=AT_MS)
 
 
-RIGHTS = (
+PERMISSIONS = (
     "register",
     "discover",
     "report",
@@ -77,7 +77,7 @@ RIGHTS = (
 SHOP = tuple(
     StoredToken(entry, AT_MS, "ops", expires_ms=AT_MS + 2, replaced_ms=AT_MS + 1)
     for entry in (
-        TokenEntry("shop", "a" * 64, **{right: (right,) for right in RIGHTS}),
+        TokenEntry("shop", "a" * 64, **{right: (right,) for right in PERMISSIONS}),
         TokenEntry("shop", certificate="shop.example", backup=True, per_second=2.5),
         TokenEntry("shop", service_account=("shop/*",), report=()),
         TokenEntry("shop", subject=("anna",), issuer="ci", admin=True),

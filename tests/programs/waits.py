@@ -153,7 +153,7 @@ class World:
     def ejected(self):
         shown = self.replicas.catalog.shown
         found = ((p.host, shown((SERVICE, p.host, 80))) for p in self.processes)
-        return [host for host, instance in found if instance and instance.is_cut_off]
+        return [host for host, instance in found if instance and instance.is_ejected]
 
     def health(self):
         return self.replicas.verdict().health.value

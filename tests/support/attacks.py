@@ -12,7 +12,7 @@ from bench.launchers.waiting import wait_until
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream, request
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.connections.open_files import (
     connections_allowed,
     raise_limit,
@@ -72,7 +72,7 @@ def guarded_replica(
 ) -> Iterator[tuple[ReplicaProcess, str]]:
     """Run one that asks for tokens; yield it, and a token that may do everything."""
     token, digest = token_file.mint()
-    rights = {right: ["*"] for right in (Right.REGISTER, Right.DISCOVER)}
+    rights = {right: ["*"] for right in (Permission.REGISTER, Permission.DISCOVER)}
     file = folder / "tokens.toml"
     file.write_text(token_file.entry("shop", rights, admin=True) % digest)
     own = {"SERVICE_REGISTRY_TOKENS_FILE": str(file), **(settings or {})}

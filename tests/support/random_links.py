@@ -162,7 +162,7 @@ class WithLinks(RandomCommands):
         key = self._pick(keys)
         shown = self._machine.state.services[key[0]].shown[key]
         # No limit on ejections refuses a half-open breaker.
-        state = BreakerState.CLOSED if shown.is_cut_off else BreakerState.HALF_OPEN
+        state = BreakerState.CLOSED if shown.is_ejected else BreakerState.HALF_OPEN
         return commands.SetBreaker(
             key=key, generation=shown.registration.generation, epoch=shown.epoch,
             state=state, cause="errors", limit_ms=10_000, at_ms=0,

@@ -25,7 +25,7 @@ CLIENTS = (
     {"subject": ("anna",), "issuer": "staff"},
     {"group": ("anna",), "issuer": "staff"},
 )
-RIGHTS = (
+PERMISSIONS = (
     {},
     {"admin": True},
     {"read_keys": ("a",)},
@@ -47,7 +47,7 @@ def draw(random: Random, store: StoredTokens) -> AnyCommand:
     tokens = [one for one in holder.tokens if random.random() < 0.5]
     for _ in range(pick((0, 1, 1, 2))):
         named = name if random.random() < 0.95 else pick(NAMES)
-        entry = TokenEntry(named, **pick(CLIENTS), **pick(RIGHTS))
+        entry = TokenEntry(named, **pick(CLIENTS), **pick(PERMISSIONS))
         tokens.append(StoredToken(entry, at_ms))
     expected = holder.position if random.random() < 0.9 else pick((0, 1))
     return SetToken(name=name, expected=expected, tokens=tuple(tokens), at_ms=at_ms)

@@ -27,4 +27,4 @@ def protocol_names() -> dict[str, Names]:
 
 def _needed(rule: Rule) -> str:
     """An optional rule lets every client pass; its right only changes the answer."""
-    return "no token" if rule.is_optional or not rule.right else rule.right
+    return "no token" if rule.is_optional or not rule.permission else rule.permission

@@ -520,8 +520,8 @@ class Reporter:
             _log.debug("A report of calls was not accepted: %s", error)
             # Warn once if the token lacks the permission to report. If the replica
             # refuses only some entries, it sends a warning, which the transport logs.
-            lacks_right = isinstance(error, Refused) and error.status == 403
-            if lacks_right and not self._has_warned:
+            lacks_permission = isinstance(error, Refused) and error.status == 403
+            if lacks_permission and not self._has_warned:
                 self._has_warned = True
                 _log.warning("Breakers and canaries get no reports of calls: %s", error)
         except Exception:

@@ -144,9 +144,9 @@ def bench(
         processes or max(1, min(4, (os.cpu_count() or 1) // 2)),
         check_host or "",
     )
-    urls, rights = parse_urls(url), ["register", "discover"]
+    urls, permissions = parse_urls(url), ["register", "discover"]
     status = session.prepare(
-        urls, prefix, rights + ["report"] * bool(mix["callers_pct"])
+        urls, prefix, permissions + ["report"] * bool(mix["callers_pct"])
     )
     session.confirm(status, *_announced(plan, urls), yes=yes)
     result = session.run(

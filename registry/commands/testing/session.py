@@ -43,10 +43,10 @@ def shared_options[F: Callable[..., object]](command: F) -> F:
     return prefix(yes(command))
 
 
-def prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
+def prepare(urls: list[str], prefix: str, permissions: Sequence[str]) -> Cluster:
     """Return the cluster's state. Raises CommandFailed unless a test can begin."""
     try:
-        return _prepare(urls, prefix, rights)
+        return _prepare(urls, prefix, permissions)
     except CommandFailed as error:
         # Exit code 1 is reserved for a failed test, so use 2.
         if error.exit_code == CommandFailed.exit_code:
@@ -54,16 +54,16 @@ def prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
         raise
 
 
-def _prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
+def _prepare(urls: list[str], prefix: str, permissions: Sequence[str]) -> Cluster:
     if not _PREFIX(prefix):
         raise WrongSetting(
             f"--prefix {prefix!r} must be 1 to 64 letters, digits or ._-"
         )
     access = ask(urls, "GET", "/access", has="register").read(Access)
-    for right in rights:
-        if not (access.admin or matches_tree(getattr(access, right), prefix)):
+    for permission in permissions:
+        if not (access.admin or matches_tree(getattr(access, permission), prefix)):
             create = f"--name loadtest --register '{prefix}*' --discover '{prefix}*'"
-            raise CommandFailed(f"the token may not {right} {prefix}*").with_hint(
+            raise CommandFailed(f"the token may not {permission} {prefix}*").with_hint(
                 f"choose another --prefix, or: registry token create {create}"
             )
     try:

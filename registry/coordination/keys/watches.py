@@ -50,7 +50,7 @@ class KeyWatches(KeysListener):
             self._prefixes.add(subject[1])
         return change
 
-    def wake_when_cut_off(self) -> None:
+    def wake_when_partitioned(self) -> None:
         """Wake all waiting reads once, if this replica loses touch with its leader.
 
         The reads then fail. That error is the only way for a lock holder to learn that
@@ -96,7 +96,7 @@ class KeyWatches(KeysListener):
         if not self._is_fresh():
             self._wake_all()
         elif self._changes:
-            self.wake_when_cut_off()
+            self.wake_when_partitioned()
 
     def _wake_all(self) -> None:
         for subject in list(self._changes):

@@ -38,7 +38,7 @@ from registry.replication.context import ReplicaContext
 from registry.replication.write_queue import WriteQueue
 from registry.state.catalog.causes.cause_kinds import is_unlisted
 from registry.state.catalog.instances.elections import claimant
-from registry.state.catalog.instances.name_claims import rights_that_matter
+from registry.state.catalog.instances.name_claims import permissions_that_matter
 from registry.state.catalog.outcomes import Code
 from registry.state.keys.records import Session, Terms, Tie
 from registry.state.locks.commands import BreakLock, ReleaseLock, RenewLock, TakeLock
@@ -114,7 +114,7 @@ class Locks:
         holder: str,
         service_id: str = "",
         address: str = "",
-        rights: tuple[str, ...] | None = None,
+        permissions: tuple[str, ...] | None = None,
         deadline_s: float,
         is_abandoned: Callable[[], bool] = _never,
         permit: Callable[[], object] = _never,
@@ -123,7 +123,7 @@ class Locks:
         """Take a lock, or renew it if the contender holds it. Fail if another does.
 
         An election needs a ``service_id``, and takes the token's permissions in
-        ``rights``, as a registration does. Its ``holder`` may be empty, and then
+        ``permissions``, as a registration does. Its ``holder`` may be empty, and then
         defaults to the instance's address. If ``address`` is given, the id must be
         registered at that address, because two processes may share an id. ``permit``
         raises if the contender has lost its permission during a wait.
@@ -147,7 +147,8 @@ class Locks:
                 session_id=name,
                 terms=Terms(ttl_s, ties=ties, owner=contender.owner, name=shown),
                 at_ms=clock.wall_ms(),
-                rights=rights and rights_that_matter(rights, claimant(service)),
+                rights=permissions
+                and permissions_that_matter(permissions, claimant(service)),
             )
             obstacle = self._obstacle(command, holder)
             if obstacle is Code.TOO_MANY_SESSIONS and quotas.may_use_reserve(
@@ -337,5 +338,5 @@ class Locks:
         if instance is None or instance.registration.name != tie.listed_in:
             return f"no instance of {tie.listed_in} has this service_id"
         address = host_port(instance.registration.host, instance.registration.port)
-        status = "cut off" if instance.is_cut_off else instance.status.value
+        status = "cut off" if instance.is_ejected else instance.status.value
         return f"only a listed instance can lead, and {address} is {status}"

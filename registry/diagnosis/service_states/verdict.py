@@ -341,7 +341,7 @@ class _Judge:
             if one.status is Status.DRAINING or is_forced_open(one):
                 drained += 1
             elif one.status is Status.HEALTHY:
-                self._cut_off += [one] if one.is_cut_off else []
+                self._cut_off += [one] if one.is_ejected else []
             elif self._catalog.is_replaced(one):
                 replaced += 1
             elif fails(one.status, one.cause):

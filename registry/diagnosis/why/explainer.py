@@ -130,12 +130,12 @@ class Why:
         context: ReplicaContext,
         refusals: Refusals,
         settings: CheckSettings,
-        look_up_failure: Callable[[str], str] = lambda _host: "",
+        lookup_failure: Callable[[str], str] = lambda _host: "",
         known_ids: KnownIds = lambda _: (),
         *,
         is_in_kubernetes: bool = False,
     ) -> None:
-        """``look_up_failure`` says why DNS and xDS have no address for a host.
+        """``lookup_failure`` says why DNS and xDS have no address for a host.
 
         ``known_ids`` returns a registration's other ids, starting with the one that its
         client uses.
@@ -143,7 +143,7 @@ class Why:
         self._known_ids = known_ids
         self._is_in_kubernetes = is_in_kubernetes
         self._matcher = Matcher(context, known_ids)
-        self._look_up_failure = look_up_failure
+        self._lookup_failure = lookup_failure
         self.catalog = context.catalog
         self._lane = context.pacer.lane("why")
         self._refusals = refusals
@@ -302,7 +302,9 @@ class Why:
             return sees(sent.name) or (not sent.name and sent.service_id in summary.ids)
 
         refusals = filter(may_show, self._refused(known.query))
-        known.refusals = tuple(r if sees("") else _without_rights(r) for r in refusals)
+        known.refusals = tuple(
+            r if sees("") else _without_permissions(r) for r in refusals
+        )
         warnings = self._warned(known.query, summary)
         known.warnings = tuple(each for each in warnings if may_show(each[0]))
         known.client_troubles = self._troubles(known.query, known.names, sees)
@@ -443,7 +445,7 @@ class Why:
 
     def _unresolved(self, hosts: Iterable[str]) -> Iterator[tuple[str, str]]:
         for host in hosts:
-            if reason := self._look_up_failure(host):
+            if reason := self._lookup_failure(host):
                 yield host, reason
 
     def _add_uncalled(self, known: Explanation, name: str, own: list[Instance]) -> None:
@@ -612,7 +614,7 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
             yield finding("listed_twice", text)
 
 
-def _without_rights(refusal: Refusal) -> Refusal:
+def _without_permissions(refusal: Refusal) -> Refusal:
     """Hide the name of the sender's token, and which other services it permits."""
     for error in (NotPermitted, UnknownToken):
         if refusal.code == error.code:

@@ -65,7 +65,7 @@ BARRED_S = 300.0
 # to a later report, once the earlier leases have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
 # If a token's permissions are longer than this, a report stores only their digest.
-MAX_RIGHTS_BYTES = 4 * 1024
+MAX_PERMISSIONS_BYTES = 4 * 1024
 # The maximum number of services that a problem message names.
 MAX_NAMED = 5
 # At most this many syncs get their own metrics. Syncs with problems come first.
@@ -263,7 +263,7 @@ def _unrenewed(
     return tuple(found[:MAX_UNRENEWED])
 
 
-def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
+def _lost_permission(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
     """Return the problem message for a token that may no longer register ``lost``."""
     names = ", ".join(lost[:MAX_NAMED])[: limits.MAX_ORIGIN_LENGTH // 2]
     if len(lost) > MAX_NAMED:
@@ -289,10 +289,10 @@ def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
     return (f"The failover is for {now}; if this process takes over, for {then}",)
 
 
-def _stored(rights: tuple[str, ...]) -> tuple[str, ...]:
+def _stored(permissions: tuple[str, ...]) -> tuple[str, ...]:
     """Return a token's permissions in the form in which a report stores them."""
-    text = " ".join(ordered := tuple(sorted(rights))).encode()
-    is_short = len(text) <= MAX_RIGHTS_BYTES
+    text = " ".join(ordered := tuple(sorted(permissions))).encode()
+    is_short = len(text) <= MAX_PERMISSIONS_BYTES
     return ordered if is_short else (f"#{sha256(text).hexdigest()}",)
 
 
@@ -307,12 +307,12 @@ class SyncWriter:
         *,
         client: str,
         covers: Callable[[str], bool],
-        rights: tuple[str, ...],
+        permissions: tuple[str, ...],
         deadline_s: float,
     ) -> None:
         """``covers`` returns True if the client may register a service (``*``: all).
 
-        ``rights`` holds the service names and prefixes that ``covers`` checks against.
+        ``permissions`` holds the service names and prefixes that ``covers`` accepts.
         """
         self._context = context
         self._catalog = context.catalog
@@ -320,7 +320,7 @@ class SyncWriter:
         self._name = name
         self._client = client
         self._covers = covers
-        self._rights = _stored(rights)
+        self._permissions = _stored(permissions)
         self._deadline_s = deadline_s
         # The problems that the last ``report`` call found, in addition to those that
         # the sync process reported itself.
@@ -401,7 +401,9 @@ class SyncWriter:
         if record.report.client == self._client or self._covers("*"):
             return True
         had = record.report.rights
-        has_all = bool(had) and (had == self._rights or all(map(self._covers, had)))
+        has_all = bool(had) and (
+            had == self._permissions or all(map(self._covers, had))
+        )
         return has_all and not self._lost()
 
     async def report(self, report: SyncReport) -> int:
@@ -433,7 +435,7 @@ class SyncWriter:
             elif record is not None and record.term and record.report.source_error:
                 # The process may have identified its source only now.
                 self._demand_same_source(record, report)
-            stored = self._within_rights(record, self._to_store(record, report))
+            stored = self._within_permissions(record, self._to_store(record, report))
             outcome = await self._store(stored, record.position if record else 0)
             if outcome.code is Code.OK:
                 return outcome.generation
@@ -450,15 +452,15 @@ class SyncWriter:
         )
         return done.outcome
 
-    def _within_rights(
+    def _within_permissions(
         self, record: SyncRecord | None, report: SyncReport
     ) -> SyncReport:
         """Return a report that renews only the copies that the token may register."""
         self.problems = ()
         if record is None or not (lost := self._lost()):
             return report
-        leases = _unrenewed(record, lost) if self._knows_rights() else ()
-        self.problems = (_lost_right(lost, leases),)
+        leases = _unrenewed(record, lost) if self._knows_permissions() else ()
+        self.problems = (_lost_permission(lost, leases),)
         # All copies end when the sync's lease ends. Keep the longer TTL, so that the
         # unrenewed copies do not end early.
         ttls_s = (record.report.ttl_seconds, report.ttl_seconds)
@@ -470,7 +472,7 @@ class SyncWriter:
             unrenewed=leases,
         )
 
-    def _knows_rights(self) -> bool:
+    def _knows_permissions(self) -> bool:
         return self._context.proposals.agreed_rules().sync_rights
 
     def _require_not_blocked(self, removed: SyncRecord) -> None:
@@ -487,8 +489,8 @@ class SyncWriter:
         A process that cannot read its source may be misconfigured. So its report only
         renews the lease, and keeps the stored source identity and TTL.
         """
-        rights = self._rights if self._knows_rights() else ()
-        report = replace(report, client=self._client, rights=rights)
+        permissions = self._permissions if self._knows_permissions() else ()
+        report = replace(report, client=self._client, rights=permissions)
         if _sight(report):
             return report
         if is_remote(self._name):
@@ -636,7 +638,7 @@ class SyncWriter:
             if record is None or not record.is_removed:
                 expected = record.position if record else 0
                 await self._store(
-                    bar, SAME_CLIENT if self._knows_rights() else expected
+                    bar, SAME_CLIENT if self._knows_permissions() else expected
                 )
             elif syncs.all_of(self._name):
                 ended += await self._end_some(record)

@@ -178,7 +178,7 @@ class ExportPages:
         service = self._catalog.instances.service(name)
         if service is None or not service.cut_off:
             return []
-        return [key for key, instance in service.shown.items() if instance.is_cut_off]
+        return [key for key, instance in service.shown.items() if instance.is_ejected]
 
 
 def _in_order(changes: list[Change], cursor: Cursor) -> Iterator[Change]:

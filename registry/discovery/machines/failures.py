@@ -69,7 +69,7 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
 def has_failed(instance: Instance) -> bool:
     """True if an instance is unhealthy, or was ejected other than by an operator."""
     if instance.status is Status.HEALTHY:
-        return instance.is_cut_off and not is_forced_open(instance)
+        return instance.is_ejected and not is_forced_open(instance)
     return instance.status is Status.UNHEALTHY
 
 

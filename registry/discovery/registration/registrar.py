@@ -65,7 +65,7 @@ from registry.state.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
-from registry.state.catalog.instances.name_claims import rights_that_matter
+from registry.state.catalog.instances.name_claims import permissions_that_matter
 from registry.state.catalog.instances.named_checks import (
     failing_probes,
     is_repeated,
@@ -287,7 +287,7 @@ class RegistrationDefaults:
 class Registrar:
     """Turns validated requests into commands, and refusals into errors.
 
-    Every method returns the log index at which the write took effect.
+    An int that a method returns is the log index at which the write took effect.
     """
 
     def __init__(
@@ -324,7 +324,7 @@ class Registrar:
         *,
         deadline_s: float,
         may_replace: bool = True,
-        rights: tuple[str, ...] | None = None,
+        permissions: tuple[str, ...] | None = None,
         is_abandoned: Callable[[], bool] = lambda: False,
         user: Callable[[], str] = str,
         pod: str = "",
@@ -335,7 +335,7 @@ class Registrar:
           address, if addresses are exclusive.
         - ``is_abandoned``: if it returns True just before the proposal, nothing is
           registered, and ClientGone is raised.
-        - ``rights``: the services that the token may register, or None for all.
+        - ``permissions``: the services that the token may register, or None for all.
         - ``user``: see ``budgets.fair_share``.
         - ``pod``: see ``Register``.
 
@@ -345,7 +345,7 @@ class Registrar:
         """
         if LEADER in request.tags:
             request = self._without_elected_tag(request)
-        command = self._command(request, may_replace, rights)
+        command = self._command(request, may_replace, permissions)
         is_claim = self.settings.exclusive and request.port and not request.is_machine
         if (
             pod
@@ -432,7 +432,7 @@ class Registrar:
         fence: Fence | None,
         *,
         deadline_s: float,
-        rights: tuple[str, ...] | None = None,
+        permissions: tuple[str, ...] | None = None,
         user: Callable[[], str] = str,
     ) -> bool:
         """Create or replace a sync's copy. Without a fence, only validate it.
@@ -440,7 +440,7 @@ class Registrar:
         Returns True if the copy is kept waiting, because its instance has registered
         itself. Raises like ``register``, or SelfRegistered or SyncHeld.
         """
-        command = self._command(request, may_replace=False, rights=rights)
+        command = self._command(request, may_replace=False, permissions=permissions)
         service_id = command.service_id
         try:
             if fence is not None:
@@ -465,7 +465,7 @@ class Registrar:
         self,
         request: RegistrationRequest,
         may_replace: bool,
-        rights: tuple[str, ...] | None,
+        permissions: tuple[str, ...] | None,
     ) -> Register:
         """Choose the id and fill in the defaults."""
         for check in request.checks:
@@ -491,22 +491,22 @@ class Registrar:
             exclusive=settings.exclusive and may_replace and not request.is_machine,
             expected=request.expected,
             keeps_bars=request.keeps_bars,
-            rights=rights and self._needed_rights(rights, request),
+            rights=permissions and self._needed_permissions(permissions, request),
         )
         return with_schema(command)
 
-    def _needed_rights(
-        self, rights: tuple[str, ...], request: RegistrationRequest
+    def _needed_permissions(
+        self, permissions: tuple[str, ...], request: RegistrationRequest
     ) -> tuple[str, ...]:
         """Return only the permissions that the catalog needs for this request."""
         name = request.name
-        if rights == (name,):
+        if permissions == (name,):
             return ()
-        found = rights_that_matter(rights, request)
+        found = permissions_that_matter(permissions, request)
         if not request.service_id:
             return found
         last = self._catalog.last_holder(request.service_id)
-        if last is not None and last.name != name and matches(rights, last.name):
+        if last is not None and last.name != name and matches(permissions, last.name):
             return (*found, last.name)
         return found
 

@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from registry.http.access.grants import Grant, RateLimit, Right
+from registry.http.access.grants import Grant, Permission, RateLimit
 from registry.http.access.patterns import Patterns
 from registry.state.catalog.tokens.entries import TokenEntry
 
@@ -216,14 +216,16 @@ def is_confined(pattern: str) -> bool:
 def joined(client: str, account: Account, grants: Sequence[Grant]) -> Grant:
     """Return the union of the grants, with the highest rate limit that is set."""
 
-    def services(right: Right) -> tuple[str, ...]:
-        patterns = (pattern for grant in grants for pattern in grant.services[right])
+    def services(permission: Permission) -> tuple[str, ...]:
+        patterns = (
+            pattern for grant in grants for pattern in grant.services[permission]
+        )
         return tuple(dict.fromkeys(map(account.fill_in, patterns)))
 
     limits = [grant.rate_limit.per_second for grant in grants if grant.rate_limit]
     return Grant(
         client,
-        {right: services(right) for right in grants[0].services},
+        {permission: services(permission) for permission in grants[0].services},
         is_admin=any(grant.is_admin for grant in grants),
         rate_limit=RateLimit(max(limits)) if limits else None,
         entry_ids=tuple(one for grant in grants for one in grant.entry_ids),

@@ -2,6 +2,9 @@
 
 A grant is built on first use, so loading a snapshot with many tokens does not stall the
 replica. If an entry in use changes or expires, the gate re-checks all clients.
+
+A replica that was removed from the cluster before the first import, certificate or
+account refuses those tokens as unknown.
 """
 
 import asyncio

@@ -13,8 +13,8 @@ from registry.http.access.grants import (
     PER_KEY,
     PER_NAME,
     Grant,
+    Permission,
     RateLimit,
-    Right,
 )
 from registry.state.catalog.limits import NAME_PATTERN
 from registry.state.catalog.tokens.entries import TokenEntry
@@ -87,29 +87,31 @@ def _mistakes(of: TokenEntry) -> list[str]:
         found.append("has the sha256 of an empty text")
     if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
         found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
-    for right in PER_NAME:
-        for pattern in getattr(of, right) or ():
+    for permission in PER_NAME:
+        for pattern in getattr(of, permission) or ():
             name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
-            if rule := _broken_rule(right, name):
+            if rule := _broken_rule(permission, name):
                 if "{" in name:
                     rule += "; with service_account also {name} and {namespace}"
-                found.append(f"has {right} = {pattern!r}: {rule}")
+                found.append(f"has {permission} = {pattern!r}: {rule}")
     found += [
         f"has lock = {pattern!r}: that is an election, which needs only the right to"
         " register its service"
         for pattern in of.lock
         if pattern.lower().startswith(ELECTION_PREFIX)
     ]
-    for right in PER_KEY:
+    for permission in PER_KEY:
         found += key_patterns.mistakes(
-            right, getattr(of, right), has_placeholders=bool(of.service_account)
+            permission,
+            getattr(of, permission),
+            has_placeholders=bool(of.service_account),
         )
     return found
 
 
-def _broken_rule(right: Right, pattern: str) -> str:
+def _broken_rule(permission: Permission, pattern: str) -> str:
     """Return what is wrong with a permission's pattern, or "" if it is valid."""
-    if right is Right.LINK:
+    if permission is Permission.LINK:
         if _LINK_PATTERN.fullmatch(pattern):
             return ""
         return (
@@ -118,12 +120,12 @@ def _broken_rule(right: Right, pattern: str) -> str:
         )
     if _PATTERN.fullmatch(pattern):
         return ""
-    if is_remote(pattern) and right is Right.REGISTER:
+    if is_remote(pattern) and permission is Permission.REGISTER:
         return "only a link writes the services of a datacenter: name that in link"
-    if is_remote(pattern) and right is not Right.LOCK:
+    if is_remote(pattern) and permission is not Permission.LOCK:
         plain = plain_name(pattern) or EVERY
         return f"write {plain!r}, as a right for a service holds in every datacenter"
-    what = "lock" if right is Right.LOCK else "service"
+    what = "lock" if permission is Permission.LOCK else "service"
     return f"use the name of a {what}, or the start of one and {EVERY}"
 
 
@@ -148,27 +150,27 @@ def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
         advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
     # LINK is included because, in a failover, the copies from any datacenter can take
     # the calls of any service.
-    for right in (Right.ADMIN, Right.BACKUP, Right.LINK):
-        if getattr(of, right):
-            yield f"gives {right} to {who}: {advice}"
-    for right, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):
+    for permission in (Permission.ADMIN, Permission.BACKUP, Permission.LINK):
+        if getattr(of, permission):
+            yield f"gives {permission} to {who}: {advice}"
+    for permission, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):
         own = ', or give each its own folder, as in "apps/{namespace}/*"'
         yield (
-            f"gives {right} = {pattern!r} to {who}, so one of them could reach the keys"
-            f" of another: {advice}{own if of.service_account else ''}"
+            f"gives {permission} = {pattern!r} to {who}, so one of them could reach the"
+            f" keys of another: {advice}{own if of.service_account else ''}"
         )
     if of.service_account:
         advice += (
             ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
             ' "{namespace}.*" (a dash can be part of a namespace)'
         )
-    for right in (Right.REGISTER, Right.POLICY, Right.LOCK):
-        what = "locks" if right is Right.LOCK else "calls"
-        for pattern in getattr(of, right):
+    for permission in (Permission.REGISTER, Permission.POLICY, Permission.LOCK):
+        what = "locks" if permission is Permission.LOCK else "calls"
+        for pattern in getattr(of, permission):
             if not accounts.is_confined(pattern):
                 yield (
-                    f"gives {right} = {pattern!r} to {who}, so one of them could take"
-                    f" the {what} of another: {advice}"
+                    f"gives {permission} = {pattern!r} to {who}, so one of them could"
+                    f" take the {what} of another: {advice}"
                 )
 
 
@@ -181,15 +183,15 @@ def grant_for(
     if of.report is None and of.is_for_strangers:  # Reports can open breakers.
         report = tuple(filter(accounts.is_confined, report))
     services = {
-        Right.REGISTER: of.register,
-        Right.DISCOVER: of.discover,
-        Right.REPORT: report,
-        Right.POLICY: of.policy,
-        Right.LOCK: of.lock,
-        Right.LINK: of.link,
-        Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
-        Right.WRITE_KEYS: of.write_keys,
-        Right.BACKUP: (EVERY,) if of.backup or by_discover else (),
+        Permission.REGISTER: of.register,
+        Permission.DISCOVER: of.discover,
+        Permission.REPORT: report,
+        Permission.POLICY: of.policy,
+        Permission.LOCK: of.lock,
+        Permission.LINK: of.link,
+        Permission.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
+        Permission.WRITE_KEYS: of.write_keys,
+        Permission.BACKUP: (EVERY,) if of.backup or by_discover else (),
     }
     rate_limit = None if of.per_second is None else RateLimit(of.per_second)
     return Grant(

@@ -33,7 +33,7 @@ from registry.http.access.grants import (
     PER_KEY,
     STRANGER,
     Grant,
-    Right,
+    Permission,
     home_of,
     needed_for,
 )
@@ -97,7 +97,7 @@ class Gate:
                 removed = self._removed | {
                     digest: grant
                     for digest, grant in self.tokens.by_digest.items()
-                    if grant.services[Right.READ_KEYS]
+                    if grant.services[Permission.READ_KEYS]
                     and digest not in tokens.by_digest
                 }
                 self._removed = dict(list(removed.items())[-MAX_HOLDERS:])
@@ -261,12 +261,12 @@ class Gate:
         return None
 
     def admit_optional(
-        self, caller: ConnectionPeer, authorization: str | None, right: Right
+        self, caller: ConnectionPeer, authorization: str | None, permission: Permission
     ) -> Grant | None:
-        """Like ``admit``, but return ``STRANGER`` for a client that lacks ``right``.
+        """Like ``admit``, but return ``STRANGER`` if the client lacks a permission.
 
-        ``right`` is a permission for keys. This raises only for a signed token whose
-        account has the permission, for a client that used to have it, and for an
+        ``permission`` is a permission for keys. This raises only for a signed token
+        whose account has the permission, for a client that used to have it, and for an
         unknown token that was made for keys or by the cluster. Such a client relies on
         a truthful response.
         """
@@ -277,10 +277,12 @@ class Gate:
             if token.startswith(CLUSTER_PREFIX) or self._has_lost_keys(caller, token):
                 raise
         else:
-            if grant is None or grant.patterns(right):
+            if grant is None or grant.patterns(permission):
                 return grant
             if self._has_lost_keys(caller, token):
-                lost = NotPermitted(f"the client {grant.name!r} has lost its {right}")
+                lost = NotPermitted(
+                    f"the client {grant.name!r} has lost its {permission}"
+                )
                 lost.client = grant.name
                 raise lost
             if grant.expires_s is not None:  # Its signed token is valid.
@@ -290,12 +292,12 @@ class Gate:
         former = self._removed.get(digest)
         is_in_cluster = self.cluster is not None and self.cluster.of_digest(digest)
         is_unknown = digest not in tokens.by_digest and not is_in_cluster
-        if former is not None and former.patterns(right) and is_unknown:
+        if former is not None and former.patterns(permission) and is_unknown:
             raise UnknownToken(f"the token of {former.name!r} was removed")
         if is_unknown and token.startswith(KEYS_PREFIX):
             raise UnknownToken("the token is wrong, was removed, or is not here yet")
-        if _may_be_of_account(token, tokens) and self.logins.claims_right(
-            token, tokens, right
+        if _may_be_of_account(token, tokens) and self.logins.claims_permission(
+            token, tokens, permission
         ):
             return self.logins.admit(token, digest, tokens, self.wall_s())
         return STRANGER
@@ -327,7 +329,7 @@ def _may_be_of_account(token: str, tokens: Tokens) -> bool:
 
 
 def demand(
-    grant: Grant | None, right: Right, *services: str, is_local: bool = False
+    grant: Grant | None, permission: Permission, *services: str, is_local: bool = False
 ) -> None:
     """Raise NotPermitted or LocalOnly unless this is permitted for all services.
 
@@ -340,72 +342,80 @@ def demand(
                 " pod in which the replica runs: do it there, or set up tokens"
             )
         return
-    if len(services) == 1 and grant.allows(right, services[0]):  # Fast path.
+    if len(services) == 1 and grant.allows(permission, services[0]):  # Fast path.
         return
-    refused = [needed_for(right, s) for s in services if not grant.allows(right, s)]
+    refused = [
+        needed_for(permission, s) for s in services if not grant.allows(permission, s)
+    ]
     if refused:
-        right = refused[0][0]
-        names = dict.fromkeys(name for needed, name in refused if needed is right)
-        detail = _missing(grant, right, list(names))
+        permission = refused[0][0]
+        names = dict.fromkeys(name for needed, name in refused if needed is permission)
+        detail = _missing(grant, permission, list(names))
         raise NotPermitted(f"the client {grant.name!r} {detail}")
 
 
-def demand_tree(grant: Grant | None, right: Right, prefix: str) -> None:
+def demand_tree(grant: Grant | None, permission: Permission, prefix: str) -> None:
     """Raise NotPermitted unless this is permitted for all keys with a prefix."""
-    if grant is not None and not grant.allows_tree(right, prefix):
-        entry = _line(grant, right, [covering(prefix, is_tree=True)])
+    if grant is not None and not grant.allows_tree(permission, prefix):
+        entry = _line(grant, permission, [covering(prefix, is_tree=True)])
         raise NotPermitted(
             f"the client {grant.name!r} may not do this for all keys that begin with"
             f" {toml_texts([prefix])}: it needs {entry} {home_of(grant)}"
         )
 
 
-def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
+def demand_for_found(
+    grant: Grant | None, permission: Permission, *services: str
+) -> None:
     """Like ``demand``, for services that the client did not name in its request.
 
     The refusal names only the services that the client may discover.
     """
-    if grant is None or all(grant.allows(right, name) for name in services):
+    if grant is None or all(grant.allows(permission, name) for name in services):
         return
-    demand(grant, right, *(s for s in services if grant.allows(Right.DISCOVER, s)))
+    demand(
+        grant,
+        permission,
+        *(s for s in services if grant.allows(Permission.DISCOVER, s)),
+    )
     raise NotPermitted(
         f"the client {grant.name!r} may not do this for a service that it may not"
-        f" discover: it needs that service in {right} {home_of(grant)}"
+        f" discover: it needs that service in {permission} {home_of(grant)}"
     )
 
 
-def _missing(grant: Grant, right: Right, services: list[str]) -> str:
+def _missing(grant: Grant, permission: Permission, services: list[str]) -> str:
     """Describe the missing permission, with the config line that would grant it."""
-    if right is Right.ADMIN:
+    if permission is Permission.ADMIN:
         return f"needs admin = true {home_of(grant)}"
-    if right is Right.BACKUP:
+    if permission is Permission.BACKUP:
         return (
             f"needs backup = true {home_of(grant)}; `registry token create --backup`"
             " makes a token for backups"
         )
     missing = services[:MAX_ADVISED]
     what = " and ".join(missing)
-    if right in PER_KEY:
+    if permission in PER_KEY:
         missing, what = list(map(covering, missing)), f"the key {toml_texts(missing)}"
-    elif right is Right.LOCK:
+    elif permission is Permission.LOCK:
         what = f"the lock {what}"
-    elif right is Right.LINK:
+    elif permission is Permission.LINK:
         what = f"the link to {what}"
     elif EVERY in services:
         missing, what = [EVERY], "all services"
-    entry = _line(grant, right, missing)
+    entry = _line(grant, permission, missing)
     return f"may not do this for {what}: it needs {entry} {home_of(grant)}"
 
 
-def _line(grant: Grant, right: Right, missing: list[str]) -> str:
-    present = () if EVERY in missing else grant.services.get(right, ())
+def _line(grant: Grant, permission: Permission, missing: list[str]) -> str:
+    present = () if EVERY in missing else grant.services.get(permission, ())
     if grant.expires_s is not None:  # Other accounts may share its entry.
         whose = "for one of its groups" if grant.is_person else "of its own"
-        return f"an entry {whose} with {right} = [{toml_texts(missing)}]"
+        return f"an entry {whose} with {permission} = [{toml_texts(missing)}]"
     if len(present) > MAX_ADVISED:
-        return f"also {toml_texts(missing)} in {right}"
+        return f"also {toml_texts(missing)} in {permission}"
     # The suggested line replaces the current line, so it repeats the current patterns.
-    return f"{right} = [{toml_texts([*present, *missing])}]"
+    return f"{permission} = [{toml_texts([*present, *missing])}]"
 
 
 def token_of(authorization: str) -> str:

@@ -14,7 +14,7 @@ EVERY = "*"
 _ROUNDING_S = 1e-6
 
 
-class Right(StrEnum):
+class Permission(StrEnum):
     """The permissions of a token's entry."""
 
     # Register, renew, drain and deregister instances.
@@ -40,23 +40,28 @@ class Right(StrEnum):
 
 
 # An entry grants these permissions per service.
-PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
+PER_SERVICE = (
+    Permission.REGISTER,
+    Permission.DISCOVER,
+    Permission.REPORT,
+    Permission.POLICY,
+)
 # These permissions list names, or prefixes of names.
-PER_NAME = (*PER_SERVICE, Right.LOCK, Right.LINK)
+PER_NAME = (*PER_SERVICE, Permission.LOCK, Permission.LINK)
 # These permissions list keys, not services.
-PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
+PER_KEY = (Permission.READ_KEYS, Permission.WRITE_KEYS)
 
 
-def needed_for(right: Right, service: str) -> tuple[Right, str]:
+def needed_for(permission: Permission, service: str) -> tuple[Permission, str]:
     """Return the permission and the name that an entry must list for a service.
 
     Only a link may write ``shop@west``. All other permissions are checked for ``shop``.
     """
-    if right not in PER_SERVICE or not is_remote(service):
-        return right, service
-    if right is Right.REGISTER:
-        return Right.LINK, datacenter_of(service)
-    return right, plain_name(service)
+    if permission not in PER_SERVICE or not is_remote(service):
+        return permission, service
+    if permission is Permission.REGISTER:
+        return Permission.LINK, datacenter_of(service)
+    return permission, plain_name(service)
 
 
 class RateLimit:
@@ -93,7 +98,7 @@ class Grant:
 
     # The client's name, for the log.
     name: str
-    services: Mapping[Right, tuple[str, ...]]
+    services: Mapping[Permission, tuple[str, ...]]
     is_admin: bool = False
     # None means that there is no limit.
     rate_limit: RateLimit | None = None
@@ -111,20 +116,20 @@ class Grant:
     # True if its token comes from an issuer at which people log in.
     is_person: bool = False
 
-    def patterns(self, right: Right) -> tuple[str, ...]:
+    def patterns(self, permission: Permission) -> tuple[str, ...]:
         """Return the services, locks or keys for which it has a permission."""
-        return (EVERY,) if self.is_admin else self.services.get(right, ())
+        return (EVERY,) if self.is_admin else self.services.get(permission, ())
 
-    def allows(self, right: Right, service: str) -> bool:
+    def allows(self, permission: Permission, service: str) -> bool:
         """Return True if it permits this for a service; ``EVERY`` stands for all."""
         if MARK in service:
-            right, service = needed_for(right, service)
-        patterns = self.services.get(right, ())
+            permission, service = needed_for(permission, service)
+        patterns = self.services.get(permission, ())
         return self.is_admin or service in patterns or matches(patterns, service)
 
-    def allows_tree(self, right: Right, prefix: str) -> bool:
+    def allows_tree(self, permission: Permission, prefix: str) -> bool:
         """Return True if it permits this for every key that could have a prefix."""
-        return matches_tree(self.patterns(right), prefix)
+        return matches_tree(self.patterns(permission), prefix)
 
 
 def home_of(grant: Grant | None) -> str:

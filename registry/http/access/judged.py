@@ -46,8 +46,8 @@ def judge_again(request: Request, *, may_have_expired: bool = False) -> bool:
     if tokens is judged.tokens and not may_have_expired:
         return False
     judged.grant, judged.tokens = judged.again(request), tokens
-    return _rights(judged.grant) != _rights(former)
+    return _permissions(judged.grant) != _permissions(former)
 
 
-def _rights(grant: Grant | None) -> object:
+def _permissions(grant: Grant | None) -> object:
     return grant and (grant.is_admin, grant.services)

@@ -7,7 +7,7 @@ also commas and quotes, so no text is ever split into several patterns.
 import re
 from collections.abc import Iterator, Sequence
 
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.state.keys.limits import MAX_KEY_BYTES
 from registry.support.names.prefix_patterns import matches_tree
 
@@ -20,12 +20,12 @@ _SHOWN_CHARS = 100
 
 
 def mistakes(
-    right: Right, patterns: Sequence[str], *, has_placeholders: bool
+    permission: Permission, patterns: Sequence[str], *, has_placeholders: bool
 ) -> Iterator[str]:
     """Yield what is wrong with the patterns of one permission."""
     for pattern in patterns:
         if rule := _broken_rule(pattern, has_placeholders=has_placeholders):
-            yield f"has {right} = {pattern[:_SHOWN_CHARS]!r}: {rule}"
+            yield f"has {permission} = {pattern[:_SHOWN_CHARS]!r}: {rule}"
 
 
 def _broken_rule(pattern: str, *, has_placeholders: bool) -> str:
@@ -54,7 +54,9 @@ def _broken_rule(pattern: str, *, has_placeholders: bool) -> str:
     return ""
 
 
-def unconfined(read: Sequence[str], write: Sequence[str]) -> list[tuple[Right, str]]:
+def unconfined(
+    read: Sequence[str], write: Sequence[str]
+) -> list[tuple[Permission, str]]:
     """Return the patterns by which one namespace would reach the keys of another.
 
     All namespaces may read common keys, such as ``config/application/*``, unless that
@@ -66,9 +68,11 @@ def unconfined(read: Sequence[str], write: Sequence[str]) -> list[tuple[Right, s
         covers_own = any(matches_tree((pattern,), one) for one in ("", *folders))
         return not covers_own and not _PLACEHOLDER.search(pattern)
 
-    given = [(Right.READ_KEYS, pattern) for pattern in read if not is_common(pattern)]
-    given += [(Right.WRITE_KEYS, pattern) for pattern in write]
-    return [(right, p) for right, p in given if not _CONFINED.fullmatch(p)]
+    given = [
+        (Permission.READ_KEYS, pattern) for pattern in read if not is_common(pattern)
+    ]
+    given += [(Permission.WRITE_KEYS, pattern) for pattern in write]
+    return [(permission, p) for permission, p in given if not _CONFINED.fullmatch(p)]
 
 
 def covering(key: str, *, is_tree: bool = False) -> str:

@@ -20,7 +20,7 @@ from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import KeysMissing, UnknownToken
 from registry.http.access import people
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import Grant, Permission
 from registry.http.access.token_file import Tokens, digest_of
 from registry.limits.budgets.cache import Cache
 
@@ -218,10 +218,12 @@ class Logins:
                 return FormerToken(name, "expired")
         return None
 
-    def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
+    def claims_permission(
+        self, token: str, tokens: Tokens, permission: Permission
+    ) -> bool:
         """True if the account that a token claims (unverified) has this permission."""
         grants = tokens.grants_of_account(*self.claimed(token, tokens.issuers))
-        return any(grant.patterns(right) for grant in grants)
+        return any(grant.patterns(permission) for grant in grants)
 
     def claimed(
         self, token: str, issuers: Sequence[Issuer]

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.request import Request
 from registry.wire.audit import AuditKind
 
@@ -23,7 +23,7 @@ class Rule:
     """What a path needs. Rules are compared by identity."""
 
     # None means that no token is needed.
-    right: Right | None = None
+    permission: Permission | None = None
     services: Callable[[Request], Iterable[str]] = none
     # The path has a registration's id, and the permission is needed for that service.
     is_by_id: bool = False
@@ -43,10 +43,10 @@ class Rule:
         """The kind under which the audit log records a change on this path."""
         if not self.is_local:
             return "write"
-        return "admin" if self.right is Right.ADMIN else "operation"
+        return "admin" if self.permission is Permission.ADMIN else "operation"
 
 
 OPEN = Rule()
 # Any valid token will do.
-KNOWN = Rule(Right.DISCOVER)
-ADMIN = Rule(Right.ADMIN, every, is_local=True)
+KNOWN = Rule(Permission.DISCOVER)
+ADMIN = Rule(Permission.ADMIN, every, is_local=True)

@@ -63,7 +63,7 @@ from registry.http.access.entries import (
     normalized,
 )
 from registry.http.access.entries import mistakes as mistakes_of
-from registry.http.access.grants import PER_KEY, PER_NAME, Grant, Right
+from registry.http.access.grants import PER_KEY, PER_NAME, Grant, Permission
 from registry.state.catalog.tokens.entries import TokenEntry
 from registry.support.parsing.spelling import Names
 from registry.support.parsing.streams import read_at_most
@@ -302,10 +302,12 @@ def _digest(
 
 
 def _permitted(grant: Grant) -> bytes:
-    rights = {(r.value, name) for r, names in grant.services.items() for name in names}
+    permissions = {
+        (r.value, name) for r, names in grant.services.items() for name in names
+    }
     limit = grant.rate_limit and grant.rate_limit.per_second
     flags = grant.is_admin, grant.backs_up_by_discover
-    return _digest_row(sorted(rights), limit, flags)
+    return _digest_row(sorted(permissions), limit, flags)
 
 
 def _digest_row(*values: object) -> bytes:
@@ -371,7 +373,7 @@ def convert[Table: (TokenEntry, Issuer)](
 
 def entry(
     name: str,
-    rights: Mapping[Right, Sequence[str]],
+    permissions: Mapping[Permission, Sequence[str]],
     *,
     admin: bool,
     backup: bool = False,
@@ -382,9 +384,9 @@ def entry(
     Raises ValueError like ``read``.
     """
     lines = ["", "[[token]]", f'name = "{name}"'.replace("%", "%%"), 'sha256 = "%s"']
-    for right, patterns in rights.items():
+    for permission, patterns in permissions.items():
         if patterns:
-            lines.append(f"{right} = [{toml_texts(patterns)}]".replace("%", "%%"))
+            lines.append(f"{permission} = [{toml_texts(patterns)}]".replace("%", "%%"))
     if backup:
         lines.append("backup = true")
     if admin:

@@ -10,7 +10,7 @@ from registry.http.mounts import Mount
 from registry.http.request import Request
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys.paths import KeyPaths
-from registry.protocols.consul.keys.rights import note_unknown_token
+from registry.protocols.consul.keys.permissions import note_unknown_token
 from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths

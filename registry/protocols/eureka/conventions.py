@@ -55,7 +55,7 @@ def authorization(request: Request) -> str | None:
     return request.headers.get("Authorization") or None
 
 
-def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
+def refuse_if_partitioned(discovery: Discovery, longest_s: float) -> None:
     """Raise NoLeader if the leader is long silent, so the client tries elsewhere."""
     silent_s = discovery.silent_ms() / 1000
     if silent_s > longest_s:

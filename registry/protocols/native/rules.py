@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import Rule, every
 from registry.http.request import Request
 from registry.protocols.native.messages import options, parameters
@@ -30,12 +30,12 @@ def watched(request: Request) -> Iterable[str]:
 
 
 # Metrics contain names of services. A setting can open them to everyone.
-METRICS = Rule(Right.DISCOVER, every)
-ALL = Rule(Right.DISCOVER, every)
-BACKUP = Rule(Right.BACKUP, every)
-READ_ADMIN = Rule(Right.ADMIN, every, is_local=True, is_secret=True)
-READ = Rule(Right.DISCOVER, named)
+METRICS = Rule(Permission.DISCOVER, every)
+ALL = Rule(Permission.DISCOVER, every)
+BACKUP = Rule(Permission.BACKUP, every)
+READ_ADMIN = Rule(Permission.ADMIN, every, is_local=True, is_secret=True)
+READ = Rule(Permission.DISCOVER, named)
 # The handlers restrict the results to the services that the token may discover.
-READ_SOME = Rule(Right.DISCOVER)
-SET_POLICY = Rule(Right.POLICY, named, is_local=True)
-DECLARE = Rule(Right.REGISTER, named_own, is_local=True)
+READ_SOME = Rule(Permission.DISCOVER)
+SET_POLICY = Rule(Permission.POLICY, named, is_local=True)
+DECLARE = Rule(Permission.REGISTER, named_own, is_local=True)

@@ -94,7 +94,8 @@ class Changes(Listener):
 
         For a blocked service, that is the service that had the name first. If
         ``shop:80`` exists here only through a failover, it means our ``shop``, as it
-        would without a link.
+        would without a link. A service ``shop:80`` keeps its name against a later
+        ``shop`` only while it has an instance or a policy.
         """
         catalog = self._catalog
         if _is_failover_with_port(catalog, name) and not self._is_ours(name):

@@ -145,6 +145,10 @@ def for_websockets(document: Document) -> Document:
     Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
     issue 24690). Ejecting the instance for that would move its routing keys, and so end
     their sessions.
+
+    If Envoy ejects an instance for 5xx responses, only one of the two clusters may do
+    so, and Socket.IO then keeps polling. Envoys without sticky routes get no twins, so
+    that their WebSockets get past a crashed instance at once.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET

@@ -310,7 +310,7 @@ class ResourceCache:
         # Wait for DNS only at first, or if no host has an address. Otherwise resolving
         # a new host would delay the update that removes a failed one.
         if is_first or not any(map(self._hosts.of, hosts)):
-            await self._hosts.first_look_ups(hosts)
+            await self._hosts.first_lookups(hosts)
         document = await self._endpoints.document(name, priorities, client, caller)
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):

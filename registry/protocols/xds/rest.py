@@ -16,7 +16,7 @@ from aiohttp import web
 
 from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import NoLeader, NotFound, RegistryError
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
@@ -66,7 +66,7 @@ _PATHS = {
     f"{PREFIX}discovery:routes": ResourceType.ROUTE,
 }
 # The services are in the body.
-_RULE = Rule(Right.DISCOVER, is_routine=True)
+_RULE = Rule(Permission.DISCOVER, is_routine=True)
 _TOO_LARGE = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
 _NO_REASON = "unknown: Envoy gives none over REST; see its log"
 
@@ -198,13 +198,13 @@ class RestDiscovery:
     ) -> Question:
         """Return the key under which clients share a response. Raises NotPermitted."""
         services = {self._cache.service_of(kind, name) for name in asked.names}
-        permit(request, Right.DISCOVER, *sorted(services))
+        permit(request, Permission.DISCOVER, *sorted(services))
         readable: tuple[str, ...] = ()
         if asked.is_wildcard:
             grant = judged_grant(request)
             readable = (EVERY,)
             if grant is not None and not grant.is_admin:
-                readable = grant.services.get(Right.DISCOVER, ())
+                readable = grant.services.get(Permission.DISCOVER, ())
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
     async def _reach(self) -> dict[str, str]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Permission
 from registry.limits.budgets.cache import Cache
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
@@ -51,7 +51,7 @@ class RestResponse:
     def __init__(self, question: Question, cache: ResourceCache) -> None:
         self.question = question
         self._cache = cache
-        self._grant = Grant("", {Right.DISCOVER: question.readable})
+        self._grant = Grant("", {Permission.DISCOVER: question.readable})
         self.services = {cache.service_of(question.kind, n) for n in question.names}
         self._names: dict[str, list[str]] = {}
         self._resources: dict[str, Resource] = {}
@@ -145,7 +145,9 @@ class RestResponse:
         found: dict[str, list[str]] = {}
         async for name in cache.lane.paced(names):
             service = cache.service_of(question.kind, name)
-            if name in question.names or self._grant.allows(Right.DISCOVER, service):
+            if name in question.names or self._grant.allows(
+                Permission.DISCOVER, service
+            ):
                 found.setdefault(service, []).append(name)
         return found
 

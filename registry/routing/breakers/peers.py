@@ -124,7 +124,7 @@ class PeerFinder:
         for other, (one, _, peer) in found.items():
             is_spare = can_move and _can_get_calls(one.registration, policy)
             load = loads.get(other, float(is_spare))
-            if other == key or one.is_cut_off or not (peer or load):
+            if other == key or one.is_ejected or not (peer or load):
                 continue
             # The time may come from a clock that is ahead.
             if peer or not new_ms < one.since_ms < new_ms + 2_000 * NEW_S:

@@ -35,13 +35,13 @@ class Suggestions:
         self._results: Cache[_Key, tuple[str | None, float]] = Cache(MAX_RESULTS)
 
     async def of(
-        self, names: Collection[str], rights: Hashable, sees: Sees
+        self, names: Collection[str], permissions: Hashable, sees: Sees
     ) -> list[str | None]:
         """Return each nearest name; None if there is none, or it is not found yet.
 
-        Clients with equal ``rights`` must see the same services.
+        Clients with equal ``permissions`` must see the same services.
         """
-        keys, searches = [(rights, name) for name in names], self._searches
+        keys, searches = [(permissions, name) for name in names], self._searches
         for key in keys:
             is_due = self._results.get(key, (None, 0.0))[1] <= self._now_s()
             if is_due and key not in searches and len(searches) < MAX_SEARCHES:

@@ -159,7 +159,7 @@ class Versions:
         listed = Counter(
             one.registration.version
             for one in (view.listed if view else ())
-            if not (is_failed_over and one.is_cut_off)
+            if not (is_failed_over and one.is_ejected)
         )
         rounds = self.last_minute.of_versions(name)
         judged = self.comparisons.of(name)

@@ -738,7 +738,7 @@ def _count(report: Report, ended: Counter[str]) -> None:
 
 def _is_listed(instance: Instance | None) -> bool:
     return bool(
-        instance and instance.status is Status.HEALTHY and not instance.is_cut_off
+        instance and instance.status is Status.HEALTHY and not instance.is_ejected
     )
 
 

@@ -90,7 +90,7 @@ class SlowStart(Listener):
         return (
             instance is not None
             and instance.status is Status.HEALTHY
-            and not instance.is_cut_off
+            and not instance.is_ejected
         )
 
     def _drop_old(self, before_s: float) -> None:

@@ -151,7 +151,7 @@ def register(
     when = When(position, command.at_ms)
     registration = _registration_of(state, position, command)
     if command.rights is not None and state.rules.guarded_names:
-        registration = _within_rights(state, registration, command.rights)
+        registration = _within_permissions(state, registration, command.rights)
     if command.keeps_bars and known and known.registration.bars:
         bars = dict.fromkeys((*known.registration.bars, *registration.bars))
         registration = replace(registration, bars=tuple(bars))
@@ -216,7 +216,7 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
     )
 
 
-def _within_rights(
+def _within_permissions(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
     """Keep a new registration from taking an id or a name from other tokens' services.

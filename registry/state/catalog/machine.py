@@ -359,7 +359,7 @@ class CatalogMachine:
                 found += [
                     key
                     for key, instance in service.shown.items()
-                    if instance.status is Status.HEALTHY and instance.is_cut_off
+                    if instance.status is Status.HEALTHY and instance.is_ejected
                 ]
         return found
 

@@ -232,7 +232,7 @@ def view_of(
     crowds: Mapping[Key, tuple[Instance, ...]],
     *,
     are_healthy: bool = False,
-    may_be_cut_off: bool = True,
+    may_be_ejected: bool = True,
 ) -> ServiceView:
     """Return the view of these instances. The flags are only hints for speed.
 
@@ -244,8 +244,8 @@ def view_of(
     if not are_healthy:
         healthy = tuple([i for i in instances if i.status is Status.HEALTHY])
     listed, panics = healthy, False
-    if may_be_cut_off:
-        # This inlines ``is_cut_off``, and so takes a third of the time.
+    if may_be_ejected:
+        # This inlines ``is_ejected``, and so takes a third of the time.
         listed = tuple(
             [i for i in healthy if i.breaker is None or i.breaker.state not in CUT_OFF]
         )

@@ -78,7 +78,7 @@ def is_listed(instance: Instance, *, is_panic: bool) -> bool:
         return False
     if is_panic:
         return not is_forced_open(instance)
-    return not instance.is_cut_off
+    return not instance.is_ejected
 
 
 def build(service: StoredService, state: State) -> ServiceView:
@@ -98,7 +98,7 @@ def build(service: StoredService, state: State) -> ServiceView:
         instances,
         crowds,
         are_healthy=service.healthy == len(service.shown),
-        may_be_cut_off=service.cut_off > 0,
+        may_be_ejected=service.cut_off > 0,
     )
     service.view = view
     return view
@@ -227,9 +227,9 @@ class Catalog(Stores):
 
     def is_panic(self, name: str) -> bool:
         """True if a service lists ejected instances because it has no others."""
-        return name not in self.failovers.entries and self.is_all_cut_off(name)
+        return name not in self.failovers.entries and self.is_all_ejected(name)
 
-    def is_all_cut_off(self, name: str) -> bool:
+    def is_all_ejected(self, name: str) -> bool:
         """True if a service is in panic, or would be without its stand-ins."""
         service = self.instances.service(name)
         return service is not None and is_panic(service)
@@ -284,8 +284,8 @@ class Catalog(Stores):
             return False
         is_own = lease.registration.name == name
         if is_unlisted(instance):
-            return is_own and not instance.is_cut_off
-        return is_own and is_listed(instance, is_panic=self.is_all_cut_off(name))
+            return is_own and not instance.is_ejected
+        return is_own and is_listed(instance, is_panic=self.is_all_ejected(name))
 
     def is_replaced(self, instance: Instance) -> bool:
         """True if an instance is dead, and other instances have taken its place."""

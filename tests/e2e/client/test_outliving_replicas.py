@@ -18,7 +18,7 @@ from tests.support.services import steady
 pytestmark = pytest.mark.e2e
 
 PEERS = "SERVICE_REGISTRY_PEERS"
-RIGHTS = {"caller": 'register = ["*"]\ndiscover = ["*"]\nreport = ["*"]'}
+PERMISSIONS = {"caller": 'register = ["*"]\ndiscover = ["*"]\nreport = ["*"]'}
 REGISTRY = (sys.executable, "-m", "registry")
 STEADY = (sys.executable, steady.__file__)
 # Longer than the default leases of registrations and leads, which are 15 s.
@@ -142,7 +142,7 @@ def replace(cluster, old, new, entries):
 def test_all_replicas_are_replaced_and_then_stop(tmp_path, monkeypatch):
     with (
         secured_cluster(
-            tmp_path, monkeypatch, (), RIGHTS, size=6, start=False
+            tmp_path, monkeypatch, (), PERMISSIONS, size=6, start=False
         ) as cluster,
         ExitStack() as stack,
     ):

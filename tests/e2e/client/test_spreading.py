@@ -18,7 +18,9 @@ pytestmark = pytest.mark.before_release
 
 # With fewer, chance alone would put over half of them at one replica too often.
 CLIENTS = 150
-RIGHTS = {"shop": 'register = ["*"]\ndiscover = ["*"]\nreport = ["*"]\nlock = ["*"]'}
+PERMISSIONS = {
+    "shop": 'register = ["*"]\ndiscover = ["*"]\nreport = ["*"]\nlock = ["*"]'
+}
 HEARTBEATS = 'registry_requests_total{method="POST",route="/heartbeat/'
 
 
@@ -109,7 +111,7 @@ def test_library_returns_within_two_minutes(tmp_path, monkeypatch):
             assert {len(view.instances) for view in views} == {CLIENTS}
             assert not any(metric(cluster, "registry_evictions_total"))
 
-    with secured_cluster(tmp_path, monkeypatch, (), RIGHTS) as cluster:
+    with secured_cluster(tmp_path, monkeypatch, (), PERMISSIONS) as cluster:
         asyncio.run(scenario(cluster))
 
 

@@ -12,11 +12,11 @@ from tests.support.processes.releasing import secured_cluster
 pytestmark = pytest.mark.e2e
 
 SERVICES = ("native", "consul", "eureka")
-RIGHTS = {"backup": "backup = true", "viewer": f"discover = {list(SERVICES)}"}
+PERMISSIONS = {"backup": "backup = true", "viewer": f"discover = {list(SERVICES)}"}
 
 
 def test_leases_that_expire_by_a_removed_token_are_explained(tmp_path, monkeypatch):
-    with secured_cluster(tmp_path, monkeypatch, (), RIGHTS) as cluster:
+    with secured_cluster(tmp_path, monkeypatch, (), PERMISSIONS) as cluster:
 
         def send(node_id, token, method, path, body=None):
             url, headers = cluster[node_id].url, bearer(token)

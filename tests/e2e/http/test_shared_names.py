@@ -10,7 +10,7 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.tokens import bearer
 from tests.support.processes.duties import try_register
 
@@ -41,7 +41,7 @@ def test_one_of_two_spellings_gets_the_name_and_keeps_it_after_a_restart(
     tokens = tmp_path / "tokens.toml"
     tokens.write_text(
         "".join(
-            token_file.entry(f"team-{n}", {Right.REGISTER: [name]}, admin=False)
+            token_file.entry(f"team-{n}", {Permission.REGISTER: [name]}, admin=False)
             % digest
             for n, (name, (_, digest)) in enumerate(TOKENS.items())
         )

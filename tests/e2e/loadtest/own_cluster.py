@@ -19,7 +19,7 @@ from bench.launchers.replica import TOP, environment
 from tests.support.processes.background import Background
 from tests.support.processes.releasing import secured_cluster
 
-RIGHTS = {"tester": 'register = ["loadtest-*"]\ndiscover = ["loadtest-*"]'}
+PERMISSIONS = {"tester": 'register = ["loadtest-*"]\ndiscover = ["loadtest-*"]'}
 DEADLINE_S = 240
 
 
@@ -28,7 +28,7 @@ def own_cluster(folder, *, defect="", before=()):
     """``before`` are words in front of each replica's command."""
     with (
         pytest.MonkeyPatch.context() as patch,
-        secured_cluster(folder, patch, (), RIGHTS, start=False) as cluster,
+        secured_cluster(folder, patch, (), PERMISSIONS, start=False) as cluster,
     ):
         for replica in cluster:
             if defect:

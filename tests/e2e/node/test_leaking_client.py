@@ -30,7 +30,7 @@ from tests.support.processes.releasing import secured_cluster
 pytestmark = [pytest.mark.e2e, pytest.mark.real_disk]
 
 PER_NAME = ("register", "discover", "policy", "lock")
-RIGHTS = {
+PERMISSIONS = {
     "backup": "backup = true",
     **{
         name: "".join(f'{right} = ["{name}*"]\n' for right in PER_NAME)
@@ -214,7 +214,7 @@ def limited(tmp_path, monkeypatch):
         with (
             ExitStack() as limits,
             secured_cluster(
-                tmp_path, monkeypatch, (), RIGHTS, quiet, start=False
+                tmp_path, monkeypatch, (), PERMISSIONS, quiet, start=False
             ) as cluster,
         ):
             for replica in cluster:

@@ -18,7 +18,7 @@ from bench.launchers.waiting import MAX_WAIT_S, wait_until
 
 pytestmark = pytest.mark.e2e
 
-RIGHTS = {"ops": "admin = true", "ci": 'discover = ["shop"]\npolicy = ["shop"]'}
+PERMISSIONS = {"ops": "admin = true", "ci": 'discover = ["shop"]\npolicy = ["shop"]'}
 HEADERS = {"Authorization": "Bearer ops", "Accept": "application/json"}
 CONSUL = "/v1/health/service/shop?passing"
 
@@ -69,7 +69,7 @@ def clients(tmp_path):
         "".join(
             f'[[token]]\nname = "{name}"\n{rights}\n'
             f'sha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n'
-            for name, rights in RIGHTS.items()
+            for name, rights in PERMISSIONS.items()
         )
     )
     dns_ports = {}

@@ -14,7 +14,7 @@ from bench.launchers.replica import ReplicaProcess
 from bench.launchers.sync import STANDS_BY, WRITES, sync_process
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.support.certificates.authority import issue, new_authority
 from tests.k8s.chart.rendering import rendered
 from tests.k8s.manifests import volume_files
@@ -61,7 +61,9 @@ def answers(client, url):
 
 def test_pods_of_a_link_fail_a_service_over_and_stand_in_for_each_other(tmp_path):
     token, digest = token_file.mint()
-    reader = token_file.entry("east", {Right.DISCOVER: ["shop*"]}, admin=False) % digest
+    reader = (
+        token_file.entry("east", {Permission.DISCOVER: ["shop*"]}, admin=False) % digest
+    )
     keys = tmp_path / "keys.json"
     keys.write_text(json.dumps({"keys": [issuer.CLUSTER.jwk]}))
     (text,) = steps("Link another datacenter", "docs/operations/kubernetes.md", "yaml")

@@ -14,7 +14,7 @@ from registry.commands.operate.chart import command, read_replicas
 from registry.commands.operate.chart.survey import ReadyPod, Survey
 from registry.commands.root import root
 from registry.http.access import token_file
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.support.kubernetes.api import ApiFailed
 from registry.support.kubernetes.pod import Pod
 from registry.support.kubernetes.secrets import Secrets
@@ -109,7 +109,7 @@ def test_tokens_have_their_rights_and_stay_out_of_the_log(space):
     for name, is_admin in (("blue-admin", True), ("blue-backup", False)):
         secret = space.secrets()[name]
         grant = grant_in(token_file.read(secret["tokens.toml"]), secret["token"])
-        assert grant.allows(Right.BACKUP, EVERY)
+        assert grant.allows(Permission.BACKUP, EVERY)
         assert grant.is_admin == is_admin
         assert secret["token"] not in log
 

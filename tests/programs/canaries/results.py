@@ -1,4 +1,4 @@
-"""The manual's table of simulated releases, and the rates that each kind must keep.
+"""The table of simulated releases, and the rates that each kind must keep.
 
 Seeds are fresh, so a sample may exceed a rate by chance. A run fails only if an exact
 binomial test rules that out. Small samples prove little, so one that exceeds a rate is

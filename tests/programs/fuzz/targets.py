@@ -28,7 +28,7 @@ from registry.config.settings import ConfigMistakes
 from registry.errors import KeysMissing, RegistryError, Unauthenticated
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.reading.json_body import json_object
 from registry.http.request import ConnectionPeer
 from registry.loadtest.connection import Failed
@@ -151,7 +151,7 @@ _MESSAGES = (
     raft_wire.Answer(7, b"answer"),
     raft_wire.Found("cafe", ["a", "b", "c"]),
 )
-_TOKEN = token_file.entry("shop", {Right.REGISTER: ["web-*"]}, admin=False) % (
+_TOKEN = token_file.entry("shop", {Permission.REGISTER: ["web-*"]}, admin=False) % (
     hashlib.sha256(b"secret").hexdigest()
 )
 _REGISTRATION = (

@@ -15,7 +15,7 @@ from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.ports import ReservedPorts
 from bench.launchers.replica import END_S, TOP, environment
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.support.certificates import authority
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.locks import worker as program
@@ -119,9 +119,11 @@ def running(folder: Path, kinds: Sequence[str], seed: int) -> Iterator[Site]:
 def _write_tokens(file: Path) -> dict[str, str]:
     """A worker's token has one right, for one name."""
     entries = {
-        "lock": token_file.entry("lock", {Right.LOCK: [program.LOCK]}, admin=False),
+        "lock": token_file.entry(
+            "lock", {Permission.LOCK: [program.LOCK]}, admin=False
+        ),
         "leading": token_file.entry(
-            "leading", {Right.REGISTER: [program.SERVICE]}, admin=False
+            "leading", {Permission.REGISTER: [program.SERVICE]}, admin=False
         ),
         "test": token_file.entry("test", {}, admin=True),
     }

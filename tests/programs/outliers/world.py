@@ -269,7 +269,7 @@ class _World:
         sound = self._processes[case.sick : 1 if case.has_leader else None]
         sound = [one for one in sound if shown((SERVICE, one.host, 80))]
         used = {
-            f"{p.host}:80" for p in sound if not shown((SERVICE, p.host, 80)).is_cut_off
+            f"{p.host}:80" for p in sound if not shown((SERVICE, p.host, 80)).is_ejected
         }
         avoided = sum(
             key in used and time.monotonic() < ejection.until_s

@@ -109,7 +109,7 @@ class Flights:
             self._judge.violated(
                 f"WRONG PICK: {pick.node_id} picks {pick.key[1]}, which is {shown}"
             )
-        elif instance.is_cut_off and not (pick.is_trial or pick.is_panic):
+        elif instance.is_ejected and not (pick.is_trial or pick.is_panic):
             assert instance.breaker is not None
             self._judge.violated(
                 f"WRONG PICK: {pick.node_id} picks {pick.key[1]}, whose breaker is "

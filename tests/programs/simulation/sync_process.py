@@ -64,7 +64,7 @@ class Client:
             self.sync,
             client=self.name,
             covers=covers,
-            rights=tuple(filter(covers, ("*", *NAMES))),
+            permissions=tuple(filter(covers, ("*", *NAMES))),
             deadline_s=deadline_s,
         )
 

@@ -10,7 +10,7 @@ from registry.http.access import token_file
 from registry.http.access.accounts import Account
 from registry.http.access.admission import Admission
 from registry.http.access.gate import Gate
-from registry.http.access.grants import STRANGER, Right
+from registry.http.access.grants import STRANGER, Permission
 from registry.http.access.managing.manager import Author, TokenManager
 from registry.http.request import ConnectionPeer
 from registry.state.catalog.tokens.entries import TokenEntry
@@ -69,7 +69,7 @@ class TokenReplica(DutyReplica):
         """Admit a request, as the guard does."""
         admit = self._gate.admit
         if op == "key":
-            admit = partial(self._gate.admit_optional, right=Right.READ_KEYS)
+            admit = partial(self._gate.admit_optional, permission=Permission.READ_KEYS)
         caller = ConnectionPeer("client", names=token.certificate.split())
         try:
             grant = await self._admission.admit(

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 
 from registry.client.credentials import Authorization
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.sync.reconciler import Reconciler
 from registry.sync.source import Source
@@ -24,7 +24,9 @@ def pod(number, trouble="", *, sync="east", **more):
 def permit(bed, **services):
     """Read a new file of tokens, in which these clients may register these services."""
     entries = [
-        token_file.entry(name, {Right.REGISTER: names.split()}, admin=name == "ops")
+        token_file.entry(
+            name, {Permission.REGISTER: names.split()}, admin=name == "ops"
+        )
         % TOKENS[name][1]
         for name, names in {"ops": "", **services}.items()
     ]

@@ -2,7 +2,7 @@
 
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import Grant, Permission
 from registry.state.catalog.commands import SetToken
 from registry.state.catalog.outcomes import Code
 from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
@@ -11,11 +11,15 @@ from registry.state.catalog.tokens.store import NO_HOLDER
 TOKENS = {name: token_file.mint() for name in ("shop", "guest", "policy", "ops")}
 ENTRIES = {
     "shop": token_file.entry(
-        "shop", {Right.REGISTER: ["shop", "shop-*"], Right.DISCOVER: ["*"]}, admin=False
+        "shop",
+        {Permission.REGISTER: ["shop", "shop-*"], Permission.DISCOVER: ["*"]},
+        admin=False,
     ),
-    "guest": token_file.entry("guest", {Right.DISCOVER: ["cafe"]}, admin=False),
+    "guest": token_file.entry("guest", {Permission.DISCOVER: ["cafe"]}, admin=False),
     "policy": token_file.entry(
-        "policy", {Right.POLICY: ["shop"], Right.DISCOVER: ["cafe"]}, admin=False
+        "policy",
+        {Permission.POLICY: ["shop"], Permission.DISCOVER: ["cafe"]},
+        admin=False,
     ),
     "ops": token_file.entry("ops", {}, admin=True),
 }

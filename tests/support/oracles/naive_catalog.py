@@ -715,4 +715,4 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         record = self._policy_of(name)
         has_copy = any(n.lower().startswith(f"{name.lower()}@") for n in self.names())
         has_failover = has_copy or bool(record and record.policy.failover)
-        return has_failover and all(one.is_cut_off for one in self._healthy(name))
+        return has_failover and all(one.is_ejected for one in self._healthy(name))

@@ -36,7 +36,7 @@ def _stays_at_home(state: State, name: str) -> bool:
     if state.rules.schema < 13:
         return _lists_any(state, name)
     healthy = [i for i in _instances(state, name) if i.status is Status.HEALTHY]
-    return not all(one.is_cut_off for one in healthy)
+    return not all(one.is_ejected for one in healthy)
 
 
 def _is_barred(state: State, name: str) -> bool:

@@ -19,12 +19,12 @@ class NaiveUnlisting:
         self._versions, self._policy = versions, policy
         usable = [i for i in every if i.status is Status.HEALTHY and not _is_forced(i)]
         usable.sort(
-            key=lambda i: (i.is_cut_off, not i.is_elected, instance_key(i.registration))
+            key=lambda i: (i.is_ejected, not i.is_elected, instance_key(i.registration))
         )
         self._usable = [
             i.registration
             for i in usable
-            if i.registration.version in versions or not i.is_cut_off
+            if i.registration.version in versions or not i.is_ejected
         ]
 
     def shown(self, one: Instance) -> Instance:

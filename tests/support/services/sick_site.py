@@ -27,7 +27,7 @@ from bench.peers.peer import BODY, Setting
 from bench.peers.processes import ports
 from registry.client import AsyncRegistry, LockLost
 from registry.client.integrations.aiohttp import ServiceSession
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 
 GIVE_UP_S = 3.0
 BAD_PATH = Behaviour(500, path="/bad")
@@ -43,10 +43,14 @@ class Site:
     ) -> None:
         self.stack, self._folder = stack, folder
         self._xds_ports = stack.enter_context(ports(3 * has_xds))
-        own, rights = self._setting("replicas"), (Right.POLICY, Right.REPORT)
+        own, rights = self._setting("replicas"), (Permission.POLICY, Permission.REPORT)
         self.cluster = stack.enter_context(
             secured(
-                own, names="*", more_rights=rights, xds_ports=self._xds_ports, **options
+                own,
+                names="*",
+                more_permissions=rights,
+                xds_ports=self._xds_ports,
+                **options,
             )
         )
         self.login = login(own, self.cluster)

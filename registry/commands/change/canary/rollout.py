@@ -19,7 +19,7 @@ from enum import Enum, auto
 from math import ceil
 from typing import NamedTuple
 
-from registry.commands.change.canary.cut_off import CutOffWatch, cut_off_by
+from registry.commands.change.canary.ejections import EjectionWatch, unlisted_by
 from registry.state.catalog.policies.policy_history import ReleasePhase
 from registry.wire.traffic import (
     MAX_CRASH_WAIT_S,
@@ -137,7 +137,7 @@ class Rollout:
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
         self._rollback_until_s = 0.0
-        self._cut_off = CutOffWatch()
+        self._cut_off = EjectionWatch()
 
     @property
     def has_given_up(self) -> bool:
@@ -231,7 +231,7 @@ class Rollout:
         if self._has_come_up and self._cut_off.is_to_blame(traffic, own, now_s):
             reason = f"{_blocker(traffic, own)}, while the others do fine"
             return self.give_up(f"{reason}; {_advice(traffic, own)}", now_s)
-        is_missing = not (own.listed or cut_off_by(traffic, own))
+        is_missing = not (own.listed or unlisted_by(traffic, own))
         if is_missing and (self._has_come_up or own.instances == own.remote):
             reason = "none of its instances is listed any more, perhaps after a crash"
             return self.give_up(f"{reason}; {_advice(traffic, own)}", now_s)
@@ -311,7 +311,7 @@ def _is_running(canary: Canary) -> bool:
 
 def _blocker(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Say why a version cannot pass a step; empty if it can."""
-    if cause := cut_off_by(traffic, own):
+    if cause := unlisted_by(traffic, own):
         return f"{cause} have cut off its instances"
     if not own.listed:
         return "none of its instances is listed yet"
@@ -335,7 +335,7 @@ def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return HOW_TO_REPORT
     if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:
         return "find out first why so many calls fail"
-    if cause := max(cut_off_by(traffic, one) for one in traffic.versions):
+    if cause := max(unlisted_by(traffic, one) for one in traffic.versions):
         return f"{cause} have cut off the old version; mend it, or use --promote"
     if own.verdict == VersionVerdict.ALONE:
         return "keep the old version running during a release"

@@ -309,7 +309,7 @@ def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
 
     A lower index is a change, too: the cluster may have been replaced.
     """
-    index, is_cut_off = None, False
+    index, is_partitioned = None, False
     if not store.sees_whole_tree(urls, _prefix(name)):
         note(PARTIAL)
     while True:
@@ -319,19 +319,19 @@ def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
             latest = store.ask_key(
                 urls, "GET", name, keys="", separator="/", index=index, wait=WAIT
             ).field("index")
-            if latest != index or is_cut_off:
+            if latest != index or is_partitioned:
                 yield {one.key: one for one in _tree(urls, name)}
-            if is_cut_off:
+            if is_partitioned:
                 note("registry: changes arrive again")
-            index, is_cut_off = latest, False
+            index, is_partitioned = latest, False
             end_notices()
         except Unavailable as error:
             if index is None:
                 raise
-            if not is_cut_off:
+            if not is_partitioned:
                 note(*f"registry: still trying, but {error.message}".split("\n"))
-            is_cut_off = True
-        time.sleep(RETRY_PAUSE_S if is_cut_off else WATCH_PAUSE_S)
+            is_partitioned = True
+        time.sleep(RETRY_PAUSE_S if is_partitioned else WATCH_PAUSE_S)
 
 
 def _text(one: StoredKey) -> str:

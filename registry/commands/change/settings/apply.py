@@ -252,9 +252,13 @@ def _put_back_keys(
 
 def _lacking(access: Access, **needed: Iterable[str]) -> list[str]:
     lacking = []
-    for right, names in needed.items():
-        if left := sorted(n for n in names if not matches(getattr(access, right), n)):
-            lacking.append(f"the token needs `{right}` for {listed(left, MAX_NAMED)}")
+    for permission, names in needed.items():
+        if left := sorted(
+            n for n in names if not matches(getattr(access, permission), n)
+        ):
+            lacking.append(
+                f"the token needs `{permission}` for {listed(left, MAX_NAMED)}"
+            )
     return lacking
 
 

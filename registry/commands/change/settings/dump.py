@@ -54,8 +54,8 @@ def dump(
     if not services and (access.discover or not keys):
         services = ("*",)
     asked = Patterns(services, [one.removeprefix("/") for one in keys])
-    _check_rights("discover", access.discover, asked.services)
-    _check_rights("read_keys", access.read_keys, asked.keys)
+    _check_permissions("discover", access.discover, asked.services)
+    _check_permissions("read_keys", access.read_keys, asked.keys)
     stored = cluster.read(urls, FileSettings(), asked)
     settings = FileSettings(
         {n: count for n, count in stored.expectations.items() if matches(services, n)},
@@ -75,13 +75,15 @@ def dump(
     click.echo(_file_of(settings, as_json=output == "json"), nl=False)
 
 
-def _check_rights(right: str, granted: list[str], patterns: Sequence[str]) -> None:
+def _check_permissions(
+    permission: str, granted: list[str], patterns: Sequence[str]
+) -> None:
     for one in patterns:
         if not overlaps(granted, one):
-            detail = f"the token needs `{right}` for {one}"
+            detail = f"the token needs `{permission}` for {one}"
             raise CommandFailed(detail, code=NotPermitted.code)
         if not matches(granted, one):
-            note(f"registry: the token has `{right}` for only a part of {one}")
+            note(f"registry: the token has `{permission}` for only a part of {one}")
 
 
 def _file_of(settings: FileSettings, *, as_json: bool) -> bytes:

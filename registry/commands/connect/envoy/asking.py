@@ -11,7 +11,7 @@ from registry.commands.connect.envoy.settings import Replicas
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import note
 from registry.config.settings import Address
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Permission
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
 from registry.support.names.addresses import is_wildcard
 from registry.wire.cluster import Access
@@ -56,7 +56,7 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
     return Replicas(sorted(addresses), sorted(names) if has_tls else [])
 
 
-def check_rights(urls: list[str], services: list[str]) -> None:
+def check_permissions(urls: list[str], services: list[str]) -> None:
     """Raise CommandFailed if the token may not discover these services.
 
     An empty list means all services.
@@ -67,12 +67,15 @@ def check_rights(urls: list[str], services: list[str]) -> None:
     if access.admin:
         note("Warning: this is an administrator's token; give Envoy its own")
         return
-    rights = {Right.DISCOVER: (*access.discover,), Right.REPORT: (*access.report,)}
-    grant = Grant(access.client, rights)
+    permissions = {
+        Permission.DISCOVER: (*access.discover,),
+        Permission.REPORT: (*access.report,),
+    }
+    grant = Grant(access.client, permissions)
     for service in services or [EVERY]:
-        if not grant.allows(Right.DISCOVER, service):
+        if not grant.allows(Permission.DISCOVER, service):
             raise CommandFailed(f"Envoy's token needs the right --discover '{service}'")
-        if not grant.allows(Right.REPORT, service):
+        if not grant.allows(Permission.REPORT, service):
             note(
                 f"Warning: the token lacks the right --report '{service}', which"
                 " breakers and canaries need"

@@ -142,7 +142,7 @@ def envoy_config(
     if xds is None:
         replicas = asking.find_replicas(urls, has_certificate=bool(client_certificate))
         services = sorted({each.service for each in routes})
-        asking.check_rights(urls, services)
+        asking.check_permissions(urls, services)
         for service in services:
             asking.check_instances(urls, service)
         for service in sorted({each.service for each in routes if each.key}):

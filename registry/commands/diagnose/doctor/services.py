@@ -117,7 +117,7 @@ def services_of(
         *_without_healthy(
             urls, [n for n in none_healthy if n in others], total, for_people=for_people
         ),
-        *_all_cut_off(urls, others, breakers),
+        *_all_ejected(urls, others, breakers),
         *_barred([one.service_name for one in found if one.barred]),
         *_machines(urls),
     )
@@ -166,7 +166,7 @@ def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
         )
 
 
-def _all_cut_off(
+def _all_ejected(
     urls: list[str], healthy: dict[str, int], breakers: Breakers
 ) -> Iterator[ServiceNote]:
     """Report services whose healthy instances are all ejected by their breakers."""

@@ -13,7 +13,7 @@ from registry.commands.arguments.login_files import to_copy
 from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import target_options
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
-from registry.commands.operate.token import in_file, rights
+from registry.commands.operate.token import in_file, permissions
 from registry.commands.operate.token.asking import (
     all_tokens,
     ask_tokens,
@@ -112,10 +112,10 @@ def token() -> None:
     """
 
 
-@token.command(cls=rights.RefusesExpandedStars)
-@_or_in_file(in_file.create, "name", *rights.CLEARED)
+@token.command(cls=permissions.RefusesExpandedStars)
+@_or_in_file(in_file.create, "name", *permissions.CLEARED)
 @click.option("--name", required=True, help="The token's name, as logs show it.")
-@rights.rights_options
+@permissions.permissions_options
 @_expires("never")
 @click.option("--certificate", help="No secret: admit this DNS name or URI.")
 @click.option(
@@ -146,10 +146,12 @@ def create(url: str, output: str, **given: Any) -> None:
       registry token create --name team --issuer company --group shop --register shop
       registry token create tokens.toml --name ops --admin > ops.token
     """
-    rights.require_a_right()
+    permissions.require_a_permission()
     _refuse_empty()
     accounts = items(",".join(given["service_account"]))
-    body = _named(given | rights.patterns_of(given) | {"service_account": accounts})
+    body = _named(
+        given | permissions.patterns_of(given) | {"service_account": accounts}
+    )
     if any(given[by] for by in ("certificate", "service_account", "subject", "group")):
         answer = ask_tokens(url, "POST", body=body)
         print_result(output, answer.body)
@@ -164,7 +166,7 @@ def create(url: str, output: str, **given: Any) -> None:
                 "If `>` has emptied the token's file, rotate before clients restart."
             ) from None
     note(*(f"{one.name}: {described(one)}" for one in written.tokens), *gaps(written))
-    rights.note_single_keys(given)
+    permissions.note_single_keys(given)
 
 
 @token.command("list")
@@ -224,11 +226,11 @@ def remove(url: str, output: str, name: str, **given: Any) -> None:
 
 @token.command()
 @NAME
-@rights.rights_options
+@permissions.permissions_options
 @click.option(
     "--without",
     multiple=True,
-    type=click.Choice([field.replace("_", "-") for field in rights.CLEARED]),
+    type=click.Choice([field.replace("_", "-") for field in permissions.CLEARED]),
     metavar="PERMISSION",
     help="Take this away, such as register, admin or per-second; may be repeated.",
 )
@@ -250,11 +252,11 @@ def change(
       registry token change --name shop --without policy --expires 30d
     """
     _refuse_empty()
-    body = _named(given | rights.patterns_of(given))
+    body = _named(given | permissions.patterns_of(given))
     for option in set(without):
         if (field := option.replace("-", "_")) in body:
             raise WrongSetting(f"--{option} contradicts --without {option}")
-        body[field] = rights.CLEARED[field]
+        body[field] = permissions.CLEARED[field]
     if body.keys() <= {"id"}:
         raise WrongSetting("name what to change: a right, --without or --expires")
     before = [one for one in all_tokens(url, name).tokens if one.source == "cluster"]
@@ -263,7 +265,7 @@ def change(
     lines = [f"before: {described(one)}" for one in before]
     lines += [f"after:  {described(one)}" for one in written.tokens]
     print_result(output, answer.body, *lines)
-    rights.note_single_keys(given)
+    permissions.note_single_keys(given)
     require_everywhere(written, "the change is stored, but may not hold everywhere")
 
 

@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from registry.commands.failures import CommandFailed
-from registry.commands.operate.token.rights import (
+from registry.commands.operate.token.permissions import (
     as_word,
     note_single_keys,
     patterns_of,
-    require_a_right,
+    require_a_permission,
 )
 from registry.commands.operate.token.secret import print_secret, require_stdout
 from registry.commands.printing.output import note, print_table
 from registry.http.access import token_file
-from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Permission
 from registry.http.access.token_file import Tokens, read_tokens
 from registry.support.wording.enumerations import listed
 
@@ -39,13 +39,13 @@ def create(
     backup: bool,
     admin: bool,
     per_second: float | None,
-    **rights: tuple[str, ...],
+    **permissions: tuple[str, ...],
 ) -> None:
     """Add an entry to the file, and print its secret."""
-    require_a_right()
+    require_a_permission()
     require_stdout()
-    patterns = patterns_of(rights)
-    of_keys = {right: rights[right] for right in PER_KEY}
+    patterns = patterns_of(permissions)
+    of_keys = {permission: permissions[permission] for permission in PER_KEY}
     made, digest = token_file.mint(for_keys=any(of_keys.values()))
     try:
         entry = token_file.entry(
@@ -69,9 +69,9 @@ def create(
             f"With this file, these get no snapshots any more: {readers}. If a"
             " backup job uses one of them, it fails until it has the new token"
         )
-    if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
+    if of_keys[Permission.WRITE_KEYS] and not (backup or former.has_backup_entry):
         note(NO_BACKUP)
-    note_single_keys(rights)
+    note_single_keys(permissions)
 
 
 def _of_option(mistake: str, name: str) -> str:
@@ -86,9 +86,9 @@ def _of_option(mistake: str, name: str) -> str:
     return mistake
 
 
-def _is_given(tokens: Tokens, right: Right) -> bool:
+def _is_given(tokens: Tokens, permission: Permission) -> bool:
     """True if any entry grants this permission for some name."""
-    return any(grant.services[right] for grant in tokens.grants)
+    return any(grant.services[permission] for grant in tokens.grants)
 
 
 def _snapshot_readers(tokens: Tokens) -> str:
@@ -141,19 +141,27 @@ def list_tokens(tokens_file: Path) -> None:
         known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     # Scripts parse the columns above, so add further ones only if the file uses them.
-    further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
-    further += [right for right in (Right.LOCK, Right.LINK) if _is_given(found, right)]
-    columns += [right.replace("_", " ") for right in further]
+    further = [*PER_KEY] if _is_given(found, Permission.READ_KEYS) else []
+    further += [
+        permission
+        for permission in (Permission.LOCK, Permission.LINK)
+        if _is_given(found, permission)
+    ]
+    columns += [permission.replace("_", " ") for permission in further]
     print_table(columns, [_row(grant, by, further) for grant, by in known])
 
 
-def _row(grant: Grant, known_by: str, further: Sequence[Right]) -> tuple[object, ...]:
-    services = (" ".join(grant.services[right]) for right in PER_SERVICE)
+def _row(
+    grant: Grant, known_by: str, further: Sequence[Permission]
+) -> tuple[object, ...]:
+    services = (" ".join(grant.services[permission]) for permission in PER_SERVICE)
     per_second = grant.rate_limit and grant.rate_limit.per_second
-    backup: object = grant.allows(Right.BACKUP, EVERY)
+    backup: object = grant.allows(Permission.BACKUP, EVERY)
     if grant.backs_up_by_discover:
         backup = "by discover"
-    rest = (" ".join(map(as_word, grant.services[right])) for right in further)
+    rest = (
+        " ".join(map(as_word, grant.services[permission])) for permission in further
+    )
     return grant.name, known_by, *services, grant.is_admin, per_second, backup, *rest
 
 
@@ -185,7 +193,7 @@ def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
             "No entry has `backup` now, so these get snapshots again, with the secrets"
             f" of all checks: {readers}"
         )
-    if is_opened and _is_given(left, Right.WRITE_KEYS):
+    if is_opened and _is_given(left, Permission.WRITE_KEYS):
         note(NO_BACKUP)
 
 

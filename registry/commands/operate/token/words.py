@@ -3,7 +3,7 @@
 from collections import Counter
 
 from registry.commands.arguments.login_files import to_copy
-from registry.commands.operate.token.rights import CLEARED, as_word
+from registry.commands.operate.token.permissions import CLEARED, as_word
 from registry.commands.printing.output import note, print_table
 from registry.support.wording.enumerations import listed
 from registry.wire.tokens import Token, TokenList
@@ -20,7 +20,7 @@ def print_list(found: TokenList) -> None:
             f"file:{','.join(one.only_at)}" if one.only_at else one.source,
             "expired" if one.expired else _day(one.expires_at or "never"),
             _last_use(one, found.counted_since),
-            _rights(one, with_id=counts[one.name, one.source] > 1),
+            _permissions(one, with_id=counts[one.name, one.source] > 1),
         )
         for one in found.tokens
     ]
@@ -36,10 +36,10 @@ def print_list(found: TokenList) -> None:
 
 def described(one: Token) -> str:
     """Return the permissions and the expiry of an entry."""
-    return f"{_rights(one)}; expires: {one.expires_at or 'never'}"
+    return f"{_permissions(one)}; expires: {one.expires_at or 'never'}"
 
 
-def _rights(one: Token, *, with_id: bool = False) -> str:
+def _permissions(one: Token, *, with_id: bool = False) -> str:
     words = [f"id={one.id}"] if with_id else []
     for field in (*_KNOWN_BY, *CLEARED):
         value, label = getattr(one, field), field.replace("_", "-")

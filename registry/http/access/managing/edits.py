@@ -24,7 +24,9 @@ MAX_IDENTITY_BYTES = 1_000
 _IDENTIFYING = (
     "name", "sha256", "certificate", "service_account", "subject", "group", "issuer",
 )  # fmt: skip
-RIGHTS = tuple(one for one in TokenEntry.__struct_fields__ if one not in _IDENTIFYING)
+PERMISSIONS = tuple(
+    one for one in TokenEntry.__struct_fields__ if one not in _IDENTIFYING
+)
 
 Entries = Sequence[StoredToken]
 
@@ -34,7 +36,7 @@ def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
     name, encode = entry.name, msgspec.msgpack.encode
     if len(encode(entry)) > MAX_ENTRY_BYTES:
         found = [f"has over {MAX_ENTRY_BYTES} bytes: use patterns with *"]
-    elif len(encode(entry.without_rights())) > MAX_IDENTITY_BYTES:
+    elif len(encode(entry.without_permissions())) > MAX_IDENTITY_BYTES:
         found = [f"has over {MAX_IDENTITY_BYTES} bytes without its rights: split it"]
     elif name != name.strip() or name in (".", "..") or {"{", "}"} & set(name):
         found = ["needs a name for URLs: no braces, no blank at an end, not . or .."]
@@ -74,10 +76,13 @@ def created(present: Entries, new: StoredToken) -> Entries:
 
 
 def changed(
-    token: StoredToken, rights: Mapping[str, object], life_ms: int | None, now_ms: int
+    token: StoredToken,
+    permissions: Mapping[str, object],
+    life_ms: int | None,
+    now_ms: int,
 ) -> StoredToken:
     """Replace these permissions. A rotated-out secret's life can only be shortened."""
-    token = replace(token, entry=replace(token.entry, **rights))
+    token = replace(token, entry=replace(token.entry, **permissions))
     if life_ms is not None and not token.replaced_ms:
         return with_lifetime(token, life_ms, now_ms)
     return _ending_by(token, now_ms + life_ms) if life_ms else token
@@ -95,7 +100,7 @@ def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
             " is `file`, change it there:"
             " docs/operations/security.md#change-the-file-of-tokens"
         )
-    if len({tuple(getattr(one.entry, r) for r in RIGHTS) for one in found}) > 1:
+    if len({tuple(getattr(one.entry, r) for r in PERMISSIONS) for one in found}) > 1:
         raise TokenConflict(
             "the entries of this name have different rights, so choose one by its id:"
             f" {listed([one.entry.id for one in found], max_named=10)}"

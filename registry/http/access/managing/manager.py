@@ -105,17 +105,17 @@ class TokenManager:
         self,
         by: Author,
         name: str,
-        rights: Mapping[str, object],
+        permissions: Mapping[str, object],
         life_ms: int | None = None,
         entry_id: str = "",
     ) -> TokenWritten:
-        """Replace some fields among ``RIGHTS``, or begin a new lifetime."""
+        """Replace some fields among ``PERMISSIONS``, or begin a new lifetime."""
 
         def edit(present: Entries) -> Entries:
             now_ms = self._now_ms()
             kept = [t for t in present if not (t.replaced_ms and t.has_expired(now_ms))]
             for old in edits.chosen(kept, entry_id):
-                new = edits.changed(old, rights, life_ms, now_ms)
+                new = edits.changed(old, permissions, life_ms, now_ms)
                 self._checked(new.entry)
                 kept[kept.index(old)] = new
             return kept

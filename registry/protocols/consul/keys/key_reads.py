@@ -5,13 +5,13 @@ from functools import partial
 import orjson
 
 from registry.coordination.keys.watches import Kind
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import JSON_TYPE, Answer, Reply
 from registry.http.guard import permit
 from registry.http.request import Request
 from registry.http.warnings import HEADER
 from registry.limits.budgets.cache import Cache
-from registry.protocols.consul.keys import options, rights
+from registry.protocols.consul.keys import options, permissions
 from registry.protocols.consul.keys.documents import pair_document
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.consul.keys.tree_reads import TreeReads
@@ -48,11 +48,11 @@ class KeyReads:
         """Handle a read. An option is on if it is present, whatever its value."""
         query = request.query
         if "keys" in query or "recurse" in query:
-            if rights.is_hidden(request, prefix := options.key_of(request)):
+            if permissions.is_hidden(request, prefix := options.key_of(request)):
                 return await self._hidden_tree(request, prefix)
             return await self._trees.get(request, prefix)
         key, queries = options.named_key(request), self._queries
-        permit(request, Right.READ_KEYS, key)
+        permit(request, Permission.READ_KEYS, key)
         await queries.reach(request)
         store = self._keys.store
         pair = store.pairs.get(key)

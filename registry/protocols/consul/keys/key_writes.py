@@ -4,7 +4,7 @@ from registry.errors import InvalidField, SessionRefused
 from registry.http.answers import Answer
 from registry.http.guard import user_of
 from registry.http.request import Request
-from registry.protocols.consul.keys import options, rights
+from registry.protocols.consul.keys import options, permissions
 from registry.protocols.consul.keys.documents import boolean_reply
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
@@ -39,10 +39,10 @@ class KeyWritePaths:
                 session_id = request.query[option][: options.MAX_SESSION_ID_CHARS]
                 if not session_id:
                     raise SessionRefused("missing session", field=option)
-        rights.permit_operation(request, context, Operation(verb, key))
+        permissions.permit_operation(request, context, Operation(verb, key))
         value = await options.secret_body(context, request, MAX_VALUE_BYTES, TOO_LARGE)
         operation = Operation(verb, key, value, flags, position, session_id)
-        client = rights.client_name(request)
+        client = permissions.client_name(request)
         code = await self._writes.write(
             operation, client, context.deadline_s(), user_of(request)
         )
@@ -57,7 +57,7 @@ class KeyWritePaths:
         context, option = self._context, options.one_of(request, "recurse", "cas")
         if option == "recurse":
             operation = Operation(Verb.DELETE_TREE, options.key_of(request))
-            rights.permit_operation(request, context, operation)
+            permissions.permit_operation(request, context, operation)
             await self._writes.delete_tree(operation.key, context.deadline_s)
             return boolean_reply(is_true=True)
         operation = Operation(
@@ -65,7 +65,7 @@ class KeyWritePaths:
             options.named_key(request),
             position=options.number(request, "cas"),
         )
-        rights.permit_operation(request, context, operation)
+        permissions.permit_operation(request, context, operation)
         code = await self._writes.write(
             operation, "", context.deadline_s(), user_of(request)
         )

@@ -9,12 +9,12 @@ The decision is made when the session is created, because the settings and the r
 may have changed by the time its node is removed.
 """
 
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import Headers
 from registry.http.request import Request
 from registry.http.warnings import header_of
 from registry.protocols.consul import agents
-from registry.protocols.consul.keys import rights
+from registry.protocols.consul.keys import permissions
 from registry.protocols.consul.writing.node_writes import for_each
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.frontend import Context
@@ -47,15 +47,15 @@ async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Hea
     because its readers need no permission for keys.
     """
     context, node = writer.context, writer.client.machine
-    if not rights.patterns(request, Right.READ_KEYS):
+    if not permissions.patterns(request, Permission.READ_KEYS):
         return ()
     if agents.is_replica(node, context):
         doubt = "it has the name of a replica"
     unbound = _UNBOUND
     if not context.catalog.rules.sessions_end_with_machine:
         unbound += f", but only after {FINALIZE}"
-    client = rights.client_name(request)
-    writable = rights.patterns(request, Right.WRITE_KEYS)
+    client = permissions.client_name(request)
+    writable = permissions.patterns(request, Permission.WRITE_KEYS)
     store, wanted = context.keys.store, host_value(node)
     due: list[Session] = []
     lane = context.pacer.lane("sessions of a node")

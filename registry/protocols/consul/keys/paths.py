@@ -13,7 +13,7 @@ from functools import partial
 
 from registry.coordination.keys.watches import Kind
 from registry.errors import RegistryError
-from registry.http.access.grants import STRANGER, Right
+from registry.http.access.grants import STRANGER, Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Held
 from registry.http.connections.request_queue import Priority
@@ -22,7 +22,7 @@ from registry.http.mounts import Route, RouteHandler
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.protocols.consul import conventions
-from registry.protocols.consul.keys import rights
+from registry.protocols.consul.keys import permissions
 from registry.protocols.consul.keys.key_reads import KeyReads
 from registry.protocols.consul.keys.key_writes import KeyWritePaths
 from registry.protocols.consul.keys.queries import Queries
@@ -35,7 +35,7 @@ from registry.replication.upgrade import FINALIZE
 from registry.wire.versions import NONE_YET
 
 # The handlers check the permissions for each key.
-_RULE = Rule(Right.READ_KEYS, is_optional=True, is_secret=True)
+_RULE = Rule(Permission.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
@@ -96,9 +96,9 @@ class KeyPaths:
 
         def handle(request: Request) -> Awaitable[Answer]:
             if judged_grant(request) is STRANGER:
-                why = rights.why_stranger(request, self._context)
-                if why == rights.UNKNOWN_TOKEN:
-                    rights.note_unknown_token(request, self._context)
+                why = permissions.why_stranger(request, self._context)
+                if why == permissions.UNKNOWN_TOKEN:
+                    permissions.note_unknown_token(request, self._context)
                 return self._without_keys(request, why)
             if not catalog.rules.keys:
                 return self._before_finalize(route, request)

@@ -98,7 +98,7 @@ class Queries:
         if blocking.index < position or not is_known or HAS_WAITED in request:
             return None
         if "stale" not in request.query or "max_stale" in request.query:
-            context.key_watches.wake_when_cut_off()
+            context.key_watches.wake_when_partitioned()
         change = partial(context.key_watches.change, subject)
         return Held(subject, change, blocking.wait_s)
 

@@ -6,7 +6,7 @@ from functools import partial
 from registry.http.answers import JSON_TYPE, Answer, Headers, Stream
 from registry.http.request import Request
 from registry.limits.budgets.pacer import Lane
-from registry.protocols.consul.keys import rights
+from registry.protocols.consul.keys import permissions
 from registry.protocols.consul.keys.documents import json_reply, pair_document
 from registry.protocols.consul.keys.long_lists import PIECE_BYTES, PIECE_PAIRS, piece_of
 from registry.protocols.frontend import Context
@@ -23,7 +23,7 @@ def results_answer(
     request: Request, results: Results, headers: Headers, context: Context
 ) -> Answer:
     """Show the results that the client may read. A stream is never indented."""
-    is_readable = rights.readable_in(request, "")
+    is_readable = permissions.readable_in(request, "")
     if len(results) <= PIECE_PAIRS and sum(map(_shown_bytes, results)) <= PIECE_BYTES:
         shown = list(_documents(results, is_readable))
         return json_reply(request, {"Results": shown, "Errors": None}, headers)

@@ -6,14 +6,14 @@ from msgspec.structs import replace
 
 from registry.coordination.keys.watches import ALL_SESSIONS, Kind
 from registry.errors import InvalidField, MethodNotAllowed, NotFound, UnknownSession
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import JSON_TYPE, Answer, Reply, Stream, body_of
 from registry.http.guard import judged_grant, user_of
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
 from registry.http.warnings import bounded, header_of
 from registry.protocols.consul import agents
-from registry.protocols.consul.keys import options, rights
+from registry.protocols.consul.keys import options, permissions
 from registry.protocols.consul.keys.documents import (
     boolean_reply,
     json_reply,
@@ -49,7 +49,7 @@ class SessionPaths:
     async def create(self, request: Request) -> Answer:
         """Begin a session."""
         context = self._context
-        rights.permit_sessions(request)
+        permissions.permit_sessions(request)
         warnings: list[str] = []
         sent = optional_object(await context.read_body(request))
         grant, client = judged_grant(request), client_of(request, context.config)
@@ -83,16 +83,16 @@ class SessionPaths:
         if node not in ("", self._context.node_id):
             clients.insert(0, Client(node=node))
         known = (
-            *rights.patterns(request, Right.REGISTER),
-            *rights.patterns(request, Right.DISCOVER),
+            *permissions.patterns(request, Permission.REGISTER),
+            *permissions.patterns(request, Permission.DISCOVER),
         )
         return tuple([tie_to(each, catalog, clients, known) for each in named])
 
     async def renew(self, request: Request) -> Answer:
         """Restart the TTL of a session."""
         context, session_id = self._context, _id_of(request)
-        rights.permit_sessions(request)
-        client, deadline_s = rights.client_name(request), context.deadline_s()
+        permissions.permit_sessions(request)
+        client, deadline_s = permissions.client_name(request), context.deadline_s()
         session = await context.key_writes.renew(session_id, client, deadline_s)
         if session is None:
             raise UnknownSession(f"Session id '{shown(session_id)[1:-1]}' not found")
@@ -101,11 +101,11 @@ class SessionPaths:
     async def destroy(self, request: Request) -> Answer:
         """End a session."""
         context, session_id = self._context, _id_of(request)
-        rights.permit_sessions(request)
+        permissions.permit_sessions(request)
         await context.key_writes.destroy(
             session_id,
-            rights.client_name(request),
-            rights.patterns(request, Right.WRITE_KEYS),
+            permissions.client_name(request),
+            permissions.patterns(request, Permission.WRITE_KEYS),
             context.deadline_s(),
         )
         return boolean_reply(is_true=True)

@@ -9,7 +9,7 @@ from registry.http.answers import Answer, Headers
 from registry.http.guard import user_of
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
-from registry.protocols.consul.keys import options, rights
+from registry.protocols.consul.keys import options, permissions
 from registry.protocols.consul.keys.documents import json_reply
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.consul.keys.results import results_answer
@@ -85,17 +85,17 @@ class TransactionPath:
             context, request, MAX_TRANSACTION_BYTES, too_large
         )
         operations, errors = operations_in(body)
-        rights.name_for_audit(request, operations)
+        permissions.name_for_audit(request, operations)
         for place, operation in enumerate(operations):
             try:
-                rights.permit_operation(request, context, operation)
+                permissions.permit_operation(request, context, operation)
             except NotPermitted as error:
                 errors.append((place, f"Permission denied: {error.detail}"))
         if errors:
             return _refusal(request, errors, ())
         headers: Headers = ()
         if any(operation.verb in WRITING for operation in operations):
-            client, deadline_s = rights.client_name(request), context.deadline_s()
+            client, deadline_s = permissions.client_name(request), context.deadline_s()
             report = await context.key_writes.transact(
                 operations, client, deadline_s, user_of(request)
             )
@@ -103,7 +103,7 @@ class TransactionPath:
             await self._queries.reach(request)
             if judge_again(request):
                 for operation in operations:
-                    rights.permit_operation(request, context, operation)
+                    permissions.permit_operation(request, context, operation)
             report = transact(context.keys.store, 0, operations)
             context.key_writes.within_limits(report.code)
             headers = self._queries.contact()

@@ -10,10 +10,10 @@ from functools import partial
 
 from registry.coordination.keys.trees import Tree, Trees
 from registry.coordination.keys.watches import Kind
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import JOINED_BYTES, JSON_TYPE, Answer, Reply, Stream
 from registry.http.request import Request
-from registry.protocols.consul.keys import rights
+from registry.protocols.consul.keys import permissions
 from registry.protocols.consul.keys.long_lists import Form, pieces_of_tree
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.frontend import Context
@@ -97,8 +97,11 @@ class TreeReads:
         self, request: Request, tree: Tree, form: Form
     ) -> tuple[Hashable, _Rendering]:
         """Return the rendering that this client shares with others, and its key."""
-        is_readable = rights.readable_in(request, tree.prefix)
-        key = (form, is_readable and rights.patterns(request, Right.READ_KEYS))
+        is_readable = permissions.readable_in(request, tree.prefix)
+        key = (
+            form,
+            is_readable and permissions.patterns(request, Permission.READ_KEYS),
+        )
         rendering: _Rendering | None = tree.renderings.get(key)
         if rendering is not None and rendering.is_done:
             return key, rendering

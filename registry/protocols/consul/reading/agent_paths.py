@@ -15,7 +15,7 @@ from aiohttp import web
 
 from registry.discovery.machines.records import is_within
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import KNOWN
 from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
@@ -45,7 +45,7 @@ from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
-from registry.protocols.writes import Rights
+from registry.protocols.writes import Permissions
 from registry.state.catalog.records import instance_key
 
 # How many long responses may be rendered concurrently.
@@ -91,7 +91,7 @@ class AgentPaths:
     async def _checks(self, request: web.Request) -> web.Response:
         def found(registration: Registration) -> list[Document]:
             checks = documents.checks(entry_of(self._catalog, registration))
-            if may(request, Right.REGISTER, registration.name):
+            if may(request, Permission.REGISTER, registration.name):
                 _add_definitions(checks, registration)
             return checks
 
@@ -101,7 +101,7 @@ class AgentPaths:
 
     def _node_checks(self, request: web.Request, client: Client) -> list[Document]:
         """Return the checks of the client's machine, worst last so it wins an id."""
-        readable, services = options.readable(request), Rights(request).services()
+        readable, services = options.readable(request), Permissions(request).services()
         found: list[Document] = []
         for record in self._catalog.machines.find(client.machine):
             registration = record.registration
@@ -123,12 +123,12 @@ class AgentPaths:
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
         client = client_of(request, self._context.config)
-        seen = self._scope(request, Right.DISCOVER)
+        seen = self._scope(request, Permission.DISCOVER)
         texts: dict[str, bytes] = {}
         ranks: dict[str, tuple[bool, bool]] = {}
 
         def rank_of(one: Registration) -> tuple[bool, bool]:
-            return may(request, Right.REGISTER, one.name), client.owns(one)
+            return may(request, Permission.REGISTER, one.name), client.owns(one)
 
         async with self._render_slot():
             async for registration in self._registrations(request):
@@ -229,8 +229,8 @@ class AgentPaths:
         await self._context.reach()
         consul_id = request.match_info["id"]
         client = client_of(request, self._context.config)
-        own = self._scope(request, Right.DISCOVER, Right.REGISTER)
-        seen = self._scope(request, Right.DISCOVER)
+        own = self._scope(request, Permission.DISCOVER, Permission.REGISTER)
+        seen = self._scope(request, Permission.DISCOVER)
         found = find_service(own, consul_id, client)
         if found == IdLookup() and not has_ended(own, consul_id, client):
             found = find_service(seen, consul_id, client)
@@ -242,10 +242,10 @@ class AgentPaths:
             raise UnknownServiceId(f"unknown service ID: {shown(consul_id)}")
         return found.registration
 
-    def _scope(self, request: web.Request, *rights: Right) -> Scope:
+    def _scope(self, request: web.Request, *permissions: Permission) -> Scope:
         """Return the services for which the client has all these permissions."""
         return Scope(
-            self._catalog, lambda name: all(may(request, r, name) for r in rights)
+            self._catalog, lambda name: all(may(request, r, name) for r in permissions)
         )
 
     async def _registrations(
@@ -267,10 +267,12 @@ class AgentPaths:
                 # A hidden service yields a placeholder, so that the loop can still
                 # pause if there are very many.
                 for service_id in (
-                    self._ids(name) if may(request, Right.DISCOVER, name) else ("",)
+                    self._ids(name)
+                    if may(request, Permission.DISCOVER, name)
+                    else ("",)
                 )
             )
-        seen = self._scope(request, Right.DISCOVER)
+        seen = self._scope(request, Permission.DISCOVER)
         async for service_id in self._lane.paced(ids):
             found = seen.exact(service_id)
             if found is None or found.datacenter or only not in ("", found.name):

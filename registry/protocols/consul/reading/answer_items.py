@@ -111,7 +111,7 @@ class AnswerItems:
             return
         if is_forced_open(entry.instance) or not self._query.is_candidate(entry):
             return
-        if entry.instance.is_cut_off:
+        if entry.instance.is_ejected:
             self._ejected[key] = entry
         else:
             self._callable.add(key)

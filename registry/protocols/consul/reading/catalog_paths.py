@@ -12,7 +12,7 @@ from msgspec import structs
 
 from registry.discovery.reads import Consistency
 from registry.errors import IndexUnknownHistory, InvalidField
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import JSON_TYPE, Answer, Headers, Held, Reply, Source
 from registry.http.compression import SharedBody, accepts_gzip
@@ -55,7 +55,7 @@ def _named(request: Request) -> Iterable[str]:
     return (request.match_info["service_name"],)
 
 
-NAMED = Rule(Right.DISCOVER, _named)
+NAMED = Rule(Permission.DISCOVER, _named)
 
 _PATHS: dict[str, AnswerShape] = {
     "/v1/health/service/{service_name}": queries.HEALTH_SERVICE,

@@ -120,7 +120,7 @@ def worst(statuses: Iterable[str]) -> str:
 def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
     """True if the instance's checks, or its machine's, say why it is not listed."""
     instance = entry.instance
-    if instance.is_cut_off and entry.maintenance is None:
+    if instance.is_ejected and entry.maintenance is None:
         return False
     for machine in entry.machines:
         if cause_kinds.is_from_machine(instance.cause, machine.instance):

@@ -4,14 +4,14 @@ import re
 from dataclasses import dataclass
 
 from registry.errors import InvalidField
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.guard import judged_grant
 from registry.http.request import Request
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds
 from registry.protocols.plain_errors import shown
-from registry.protocols.writes import Rights
+from registry.protocols.writes import Permissions
 from registry.support.names.prefix_patterns import matches
 
 DEFAULT_WAIT_S = 300.0
@@ -96,9 +96,9 @@ def filter_of(request: Request, fields: Fields) -> Filter | None:
 def readable(request: Request) -> tuple[str, ...] | None:
     """Return the names and prefixes that the client may discover, or None for all."""
     grant = judged_grant(request)
-    if grant is None or grant.allows(Right.DISCOVER, EVERY):
+    if grant is None or grant.allows(Permission.DISCOVER, EVERY):
         return None
-    return grant.services.get(Right.DISCOVER, ())
+    return grant.services.get(Permission.DISCOVER, ())
 
 
 def registrable(request: Request) -> tuple[str, ...]:
@@ -107,7 +107,7 @@ def registrable(request: Request) -> tuple[str, ...]:
     If the path names a service, return only the patterns that match it in any letter
     case. That way, all other clients still share one cached response.
     """
-    patterns = Rights(request).services()
+    patterns = Permissions(request).services()
     if name := request.match_info.get("service_name", "").lower():
         return tuple(each for each in patterns if matches([each.lower()], name))
     return patterns

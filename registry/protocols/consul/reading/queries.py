@@ -13,7 +13,7 @@ import msgspec
 import orjson
 
 from registry.discovery.machines.records import is_within
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Permission
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading import documents
@@ -98,11 +98,11 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     def may_see(self, name: str) -> bool:
         """Return True if the client may discover a service."""
-        return self.readable is None or self._grant.allows(Right.DISCOVER, name)
+        return self.readable is None or self._grant.allows(Permission.DISCOVER, name)
 
     @cached_property
     def _grant(self) -> Grant:
-        return Grant("", {Right.DISCOVER: self.readable or ()})
+        return Grant("", {Permission.DISCOVER: self.readable or ()})
 
     def defined(self, checks: list[Document], entry: ServiceEntry) -> list[Document]:
         """Fill in each stored ``Definition``, if the client may register the entry."""

@@ -9,7 +9,7 @@ from registry.errors import UnknownCheck, UnknownServiceId
 from registry.health.leases.batch_delay import Sender
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
 from registry.protocols.consul import nodes
-from registry.protocols.consul.writing import changes, ids, look_ups
+from registry.protocols.consul.writing import changes, ids, lookups
 from registry.protocols.consul.writing import nodes as records
 from registry.protocols.consul.writing.ids import has_check
 from registry.protocols.consul.writing.writer import Writer
@@ -26,7 +26,7 @@ async def change_checks(writer: Writer, consul_id: str, change: ChangeChecks) ->
     """Replace a registration's checks."""
 
     async def attempt() -> None:
-        before = await look_ups.service(writer, consul_id)
+        before = await lookups.service(writer, consul_id)
         checks = change(before)
         await _write_checks(writer, before, checks)
         await take_from_node(writer, checks)
@@ -52,13 +52,13 @@ async def add_to_node(
 
     ``host`` is that address, if the machine has no record yet.
     """
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     await writer.catch_up()
     writer.need_machines("checks without ServiceID")
 
     async def attempt() -> None:
-        before = look_ups.own_record(writer)
-        services = writer.rights.services()
+        before = lookups.own_record(writer)
+        services = writer.permissions.services()
         request = record_request(writer.client.machine, services, [host])
         if before is not None:
             request = replace(changes.repeating(before), host=before.host or host)
@@ -75,7 +75,7 @@ async def remove(writer: Writer, check_id: str) -> None:
     """Remove a check from its registration, or from the client's machine."""
 
     async def attempt() -> None:
-        owner = await look_ups.check_owner(writer, check_id)
+        owner = await lookups.check_owner(writer, check_id)
         await _remove_from(writer, owner, check_id)
 
     try:
@@ -105,7 +105,7 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
 
     async def attempt() -> None:
         for check in checks:
-            if (record := look_ups.record_with(writer, check.id)) is not None:
+            if (record := lookups.record_with(writer, check.id)) is not None:
                 await _remove_from(writer, record, check.id)
 
     if checks and writer.catalog.machines.slots:
@@ -118,7 +118,7 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
     async def attempt() -> None:
         for check in checks:
             if ids.own_with_check(writer.scope, check.id, writer.client):
-                for owner in look_ups.guests(writer):
+                for owner in lookups.guests(writer):
                     if has_check(owner, check.id):
                         await _remove_from(writer, owner, check.id)
 
@@ -131,7 +131,7 @@ async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
     check_id = finding.check_id
     # Accept a replaced client's heartbeat: after a 404, it would take the id back.
     is_pass = finding.state is CheckState.PASSING
-    owner = await look_ups.check_owner(
+    owner = await lookups.check_owner(
         writer, check_id, allows_replaced=is_pass, revives=True
     )
     if _is_probed(owner, check_id):
@@ -181,7 +181,7 @@ async def _report(
             sender=sender,
         )
     except (UnknownServiceId, UnknownCheck) as error:
-        raise look_ups.unknown_check(finding.check_id) from error
+        raise lookups.unknown_check(finding.check_id) from error
 
 
 def _is_probed(owner: Registration, check_id: str) -> bool:

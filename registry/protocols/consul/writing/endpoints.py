@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 from registry.errors import InvalidField, UnknownCheck, UnknownServiceId
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
 from registry.http.callers import sender_of
@@ -37,7 +37,7 @@ from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address
-from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights
+from registry.protocols.writes import ROUTINE_WRITE, WRITE, Permissions
 from registry.state.catalog import limits
 from registry.support.parsing import scalars
 from registry.wire.fields import FLAG
@@ -132,7 +132,7 @@ class Writes:
             await write(sent)
         except UnknownServiceId:
             remote.refuse_id(self._context.catalog, sent, seen_by(request))
-            covers = partial(may, request, Right.REGISTER)
+            covers = partial(may, request, Permission.REGISTER)
             meant = await self._context.short_ids.meant(sent, covers)
             if not meant or meant == sent:
                 raise
@@ -295,7 +295,9 @@ class Writes:
     def _writer(self, request: Request, node: str = "") -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
         client = Client(node=node) if node else self._client(request)
-        return Writer(self._context, client, Rights(request), partial(warn, request))
+        return Writer(
+            self._context, client, Permissions(request), partial(warn, request)
+        )
 
     async def _body(self, request: Request, judge: _Judge) -> Document:
         return _judged(request, await self._context.read_body(request), judge)

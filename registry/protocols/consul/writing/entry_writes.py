@@ -10,7 +10,7 @@ from registry.protocols.consul.writing import (
     changes,
     check_writes,
     ids,
-    look_ups,
+    lookups,
     node_writes,
     service_writes,
 )
@@ -24,17 +24,17 @@ async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
 
     ``read`` parses the entry, given the node's current address.
     """
-    record = look_ups.own_record(writer)
+    record = lookups.own_record(writer)
     entry = read(record.host) if record and record.host else None
     if not (record and entry and await _add_to_node(writer, entry, record)):
         await writer.catch_up()
-        known = look_ups.known_record(writer)
+        known = lookups.known_record(writer)
         if not (entry and record and known and known.host == record.host):
             entry = read("" if known is None else known.host)
         await _write_entry(writer, entry)
     for sent in entry.checks:
         if sent.consul_id:
-            owner = await look_ups.service(writer, sent.consul_id)
+            owner = await lookups.service(writer, sent.consul_id)
             await check_writes.set_status(writer, owner, sent.finding)
 
 
@@ -56,10 +56,10 @@ async def _add_to_node(
         or any(sent.consul_id != service.consul_id for sent in entry.checks)
     ):
         return False
-    described = records.described(node, writer.rights.services(), record)
+    described = records.described(node, writer.permissions.services(), record)
     if not changes.is_same(replace(described, checks=record.checks), record):
         return False
-    writer.rights.permit(service.request.name)
+    writer.permissions.permit(service.request.name)
     try:
         await service_writes.try_to_register(
             writer, service, keeps_checks=True, must_be_new=True
@@ -79,12 +79,12 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
     service, of_node = entry.service, by_service.pop("", [])
     # Run all checks that can refuse the entry before anything is written.
     if service is not None:
-        writer.rights.permit(service.request.name)
+        writer.permissions.permit(service.request.name)
         by_service.pop(service.consul_id, None)
     if of_node:
         writer.need_machines("checks without ServiceID")
     for consul_id in by_service:
-        await look_ups.service(writer, consul_id)
+        await lookups.service(writer, consul_id)
     if not writer.context.write_rules().machines:
         _warn_of_lost_node(writer, entry)
     elif of_node or service or not (by_service and entry.node.keeps_known):

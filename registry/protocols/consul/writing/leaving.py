@@ -13,7 +13,7 @@ from registry.discovery.machines.left_machines import is_vacant
 from registry.discovery.machines.records import is_maintenance
 from registry.model import CheckState, NamedCheck, Registration, Status
 from registry.protocols.consul import annotations, nodes
-from registry.protocols.consul.writing import changes, look_ups
+from registry.protocols.consul.writing import changes, lookups
 from registry.protocols.consul.writing.checks import MIN_REMOVE_AFTER_S
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.node_writes import for_each
@@ -29,7 +29,7 @@ async def leave(writer: Writer) -> str:
     Only writes through the agent's paths are undone. Return a reason why the machine's
     programs may still be running, or "" if there is no sign of that.
     """
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     await writer.catch_up()
     machine, doubt = writer.client.machine, _sign_of_life(writer)
     records = [
@@ -47,7 +47,7 @@ async def leave(writer: Writer) -> str:
     for record in filter(is_maintenance, left):
         if LEFT in record.annotations:
             writer.warn("the maintenance ends when the machine's last instance is gone")
-        elif nodes.overlaps(record, writer.rights.services()):
+        elif nodes.overlaps(record, writer.permissions.services()):
             writer.warn(
                 "a maintenance stays, as `registry machine maintenance` or a token for"
                 " other services has begun it"
@@ -90,7 +90,7 @@ def _is_of_agent(record: Registration, machine: str) -> bool:
 
 def _services(writer: Writer) -> list[Registration]:
     """Return the machine's registrations that came through the agent's paths."""
-    found = {r.service_id: r for r in look_ups.guests(writer)}
+    found = {r.service_id: r for r in lookups.guests(writer)}
     if writer.client.node:
         of_client = Client(writer.client.node).registrations(writer.catalog)
         found |= {r.service_id: r for r in of_client if writer.scope.covers(r.name)}

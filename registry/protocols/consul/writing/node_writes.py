@@ -7,7 +7,7 @@ from registry.discovery.machines.records import is_maintenance
 from registry.errors import NotPermitted, Overloaded
 from registry.model import NamedCheck, Registration
 from registry.protocols.consul import annotations, nodes
-from registry.protocols.consul.writing import changes, check_writes, look_ups
+from registry.protocols.consul.writing import changes, check_writes, lookups
 from registry.protocols.consul.writing import nodes as records
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import CatalogEntry
@@ -27,10 +27,10 @@ async def register(
     writer: Writer, entry: CatalogEntry, checks: Sequence[NamedCheck]
 ) -> None:
     """Write the record of an entry's node, with the node's own ``checks``."""
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     is_optional = entry.service is not None and not checks
     is_full = len(writer.catalog.machines.slots) >= MAX_DESCRIBED_NODES
-    if is_optional and is_full and look_ups.own_record(writer) is None:
+    if is_optional and is_full and lookups.own_record(writer) is None:
         writer.warn(
             f"the Node is stored with its service only, as {MAX_DESCRIBED_NODES:,}"
             " machines are known: deregister nodes that are gone"
@@ -39,18 +39,18 @@ async def register(
     await repeated(lambda: _try_to_register(writer, entry, checks))
     await check_writes.take_from_services(writer, checks)
     for sent in entry.checks:
-        if not sent.consul_id and (record := look_ups.own_record(writer)) is not None:
+        if not sent.consul_id and (record := lookups.own_record(writer)) is not None:
             await check_writes.set_status(writer, record, sent.finding)
 
 
 async def _try_to_register(
     writer: Writer, entry: CatalogEntry, checks: Sequence[NamedCheck]
 ) -> None:
-    node, before = entry.node, look_ups.own_record(writer)
-    known = before or look_ups.known_record(writer)
+    node, before = entry.node, lookups.own_record(writer)
+    known = before or lookups.known_record(writer)
     if known is not None and node.keeps_known and not checks:
         return
-    request = records.described(node, writer.rights.services(), known)
+    request = records.described(node, writer.permissions.services(), known)
     checks = changes.with_statuses(() if before is None else before.checks, checks)
     request = records.with_checks(request, before, checks)
     if node.address and not node.skips_update:
@@ -70,10 +70,10 @@ async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) 
     if entry.checks and former_host in ("", host):
         return  # The request only reports checks.
     if entry.service is None and not any(sent.consul_id for sent in entry.checks):
-        behind = [one for one in look_ups.guests(writer) if _is_left_behind(one, host)]
+        behind = [one for one in lookups.guests(writer) if _is_left_behind(one, host)]
         await for_each(behind, lambda one: _move(writer, one, host), "moved")
         staying = (
-            one.host != host for one in look_ups.guests(writer) if _was_at_node(one)
+            one.host != host for one in lookups.guests(writer) if _was_at_node(one)
         )
         if former_host != host and any(staying):
             writer.warn(
@@ -99,9 +99,9 @@ async def _move(writer: Writer, guest: Registration, host: str) -> None:
 
 async def deregister(writer: Writer) -> None:
     """Deregister the client's node and its services, as far as the token permits."""
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     await writer.catch_up()
-    found = {guest.service_id: guest for guest in look_ups.guests(writer)}
+    found = {guest.service_id: guest for guest in lookups.guests(writer)}
     if writer.context.config.consul.agent_per_machine:
         # Services that the machine registered before this setting was enabled are shown
         # on other nodes.
@@ -111,13 +111,13 @@ async def deregister(writer: Writer) -> None:
     machines = writer.machines()
     named = machines.named(writer.client.node)
     await machines.remove(named, deadline_s=writer.deadline_s)
-    if nodes.describing(writer.client.node, look_ups.records_of_others(writer)):
+    if nodes.describing(writer.client.node, lookups.records_of_others(writer)):
         writer.warn("the Node stays, as a token with more rights has registered it")
 
 
 async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
     """Begin or end the maintenance of the machine, for the client's services."""
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     await writer.catch_up()
     writer.need_machines("the maintenance of a node")
     if is_on:
@@ -126,7 +126,7 @@ async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
         await machines.begin_maintenance(wanted, reason, deadline_s=writer.deadline_s)
         return
     await writer.end_node_maintenance()
-    if any(map(is_maintenance, look_ups.records_of_others(writer))):
+    if any(map(is_maintenance, lookups.records_of_others(writer))):
         raise NotPermitted(
             "the maintenance goes on: it was begun for services that this token may"
             " not register"

@@ -30,7 +30,8 @@ def origin_of(request: Request, config: Config) -> str:
     """Return the address that distinguishes a client from other clients.
 
     Each machine may call its own local replica, so a loopback address is replaced by
-    the address of this replica's machine.
+    the address of this replica's machine. If the replica has only loopback or wildcard
+    addresses, each loopback address, such as 127.0.0.2, counts as a separate machine.
     """
     address = _address_of(request)
     if address != SOCKET and not is_loopback(address):

@@ -6,7 +6,7 @@ from registry.diagnosis.client_troubles import ENDED_BY_OTHER, trouble_of
 from registry.errors import RegistrationChanged, UnknownServiceId
 from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
 from registry.protocols.consul import annotations
-from registry.protocols.consul.writing import changes, check_writes, ids, look_ups
+from registry.protocols.consul.writing import changes, check_writes, ids, lookups
 from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, SentService
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.writes import repeated
@@ -23,7 +23,7 @@ async def register(
     writer: Writer, service: SentService, *, keeps_checks: bool = True
 ) -> None:
     """Create or replace a registration."""
-    writer.rights.permit(service.request.name)
+    writer.permissions.permit(service.request.name)
     await repeated(lambda: try_to_register(writer, service, keeps_checks))
     await finish_registering(writer, service)
 
@@ -90,7 +90,7 @@ async def try_to_register(
 
 def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
     """Return the other services at an address, if the client may end them."""
-    if not (writer.registrar.settings.exclusive and writer.rights.covers_all()):
+    if not (writer.registrar.settings.exclusive and writer.permissions.covers_all()):
         return set()
     names = writer.catalog.instances.addresses.services_at(request.host, request.port)
     return {name for name in names if name != request.name}
@@ -128,7 +128,7 @@ def _warn_if_elsewhere(
 async def deregister(writer: Writer, consul_id: str) -> None:
     """End a registration."""
     try:
-        found = await look_ups.service(writer, consul_id, must_be_recent=True)
+        found = await lookups.service(writer, consul_id, must_be_recent=True)
     except UnknownServiceId:
         # Deregister a displaced registration too, so that a late report cannot revive
         # it.
@@ -140,7 +140,7 @@ async def deregister(writer: Writer, consul_id: str) -> None:
     try:
         await writer.end(found)
     except UnknownServiceId as error:
-        raise look_ups.unknown_service(consul_id) from error
+        raise lookups.unknown_service(consul_id) from error
     _note(writer, ending)
 
 
@@ -165,7 +165,7 @@ async def set_maintenance(
     writer: Writer, consul_id: str, is_on: bool, reason: str
 ) -> None:
     """Begin or end the maintenance of a registration."""
-    found = await look_ups.service(writer, consul_id, must_be_recent=True)
+    found = await lookups.service(writer, consul_id, must_be_recent=True)
     try:
         await writer.registrar.set_maintenance(
             found.service_id,
@@ -175,7 +175,7 @@ async def set_maintenance(
             deadline_s=writer.deadline_s,
         )
     except UnknownServiceId as error:
-        raise look_ups.unknown_service(consul_id) from error
+        raise lookups.unknown_service(consul_id) from error
 
 
 def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:

@@ -13,7 +13,7 @@ from registry.protocols.consul.writing import changes
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.frontend import Context
-from registry.protocols.writes import BaseWriter, Rights
+from registry.protocols.writes import BaseWriter, Permissions
 from registry.state.catalog.indexes import LEFT
 from registry.wire.versions import feature_is_off
 
@@ -27,9 +27,9 @@ class Writer(BaseWriter):
     """
 
     def __init__(
-        self, context: Context, client: Client, rights: Rights, warn: Warn
+        self, context: Context, client: Client, permissions: Permissions, warn: Warn
     ) -> None:
-        super().__init__(context, rights, warn)
+        super().__init__(context, permissions, warn)
         self.client = client
 
     def former(self, registration: Registration) -> Former:
@@ -48,7 +48,7 @@ class Writer(BaseWriter):
             await self.store(request, may_replace=False)
 
     def machines(self) -> MachineWriter:
-        return MachineWriter(self.catalog, self.registrar, self.rights.services())
+        return MachineWriter(self.catalog, self.registrar, self.permissions.services())
 
     async def end_node_maintenance(self) -> int:
         return await self.machines().end_maintenance(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from registry.errors import Overloaded
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import Grant, Permission
 from registry.http.compression import gzip
 from registry.limits.budgets.cache import Cache
 from registry.limits.budgets.pacer import Pacer
@@ -206,5 +206,5 @@ def _steps(
 def _may_read(readable: tuple[str, ...] | None) -> MayRead:
     if readable is None:
         return bool  # No name is empty.
-    grant = Grant("", {Right.DISCOVER: readable})
-    return cache(lambda service: grant.allows(Right.DISCOVER, service))
+    grant = Grant("", {Permission.DISCOVER: readable})
+    return cache(lambda service: grant.allows(Permission.DISCOVER, service))

@@ -96,7 +96,7 @@ def sighting_at(catalog: Catalog, key: InstanceKey) -> Sighting | None:
     if instance is None:
         return None
     if instance.status is not Status.DRAINING:
-        is_panic = instance.is_cut_off and catalog.is_panic(key[0])
+        is_panic = instance.is_ejected and catalog.is_panic(key[0])
         return Sighting(instance, is_listed(instance, is_panic=is_panic))
     override = override_of(catalog.maintenance(instance.registration.service_id))
     return Sighting(instance, False, catalog.drains.get(key[:3]) is not None, override)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from registry.errors import NotFound, Overloaded, UnknownServiceId
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import KNOWN
 from registry.http.answers import Headers, Reply, Source, body_of
 from registry.http.callers import note
@@ -15,7 +15,7 @@ from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, seen_by
 from registry.http.mounts import Route
 from registry.http.request import Request
-from registry.protocols.eureka.conventions import refuse_if_cut_off
+from registry.protocols.eureka.conventions import refuse_if_partitioned
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
@@ -90,7 +90,7 @@ class Reads:
             entry
             for entry in self._mirror.find(term_of(By.ID, alias))
             if entry.names.identity[0] == app.upper()
-            and may(request, Right.REGISTER, entry.names.service)
+            and may(request, Permission.REGISTER, entry.names.service)
         ]
         if not found:
             return None
@@ -119,7 +119,7 @@ class Reads:
     async def _delta(self, request: Request) -> Reply:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
-        refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
+        refuse_if_partitioned(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = replace(_query(request), regions=_regions(request))
         # Only eureka-js-client asks for JSON without a User-Agent. Its kind of delta is
@@ -133,7 +133,7 @@ class Reads:
         term = term_of(by, name)
 
         def may_see(service: str) -> bool:
-            return grant is None or grant.allows(Right.DISCOVER, service)
+            return grant is None or grant.allows(Permission.DISCOVER, service)
 
         def services(_caller: object) -> Iterable[str]:
             present = self._mirror.services(term, may_see)
@@ -181,7 +181,7 @@ class Reads:
         if not found:
             raise _not_found(By.ID, wanted)
         found = [entry for entry in found if entry.names.identity[1] == wanted] or found
-        own = [e for e in found if may(request, Right.REGISTER, e.names.service)]
+        own = [e for e in found if may(request, Permission.REGISTER, e.names.service)]
         entry = max(own or found, key=lists.rank_of)
         key = instance_key(entry.sighting.instance.registration)
         now = self._context.catalog.instance_at(key)
@@ -205,8 +205,8 @@ def _form(request: Request) -> Format:
 
 def _query(request: Request) -> Query:
     grant, readable = judged_grant(request), None
-    if grant is not None and not grant.allows(Right.DISCOVER, EVERY):
-        readable = grant.services.get(Right.DISCOVER, ())
+    if grant is not None and not grant.allows(Permission.DISCOVER, EVERY):
+        readable = grant.services.get(Permission.DISCOVER, ())
     is_gzip = accepts_gzip(request)
     return Query(lists.whole, False, None, readable, _form(request), is_gzip)
 

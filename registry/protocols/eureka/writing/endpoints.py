@@ -7,7 +7,7 @@ from math import inf
 from aiohttp import web
 
 from registry.errors import EncodedBody, UnknownServiceId
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import Reply
 from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
@@ -17,13 +17,13 @@ from registry.http.reading import parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.protocols.eureka import stored
-from registry.protocols.eureka.conventions import refuse_if_cut_off
+from registry.protocols.eureka.conventions import refuse_if_partitioned
 from registry.protocols.eureka.stored import EurekaStatus
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer, unchanged
 from registry.protocols.frontend import Context
-from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
+from registry.protocols.writes import ROUTINE_WRITE, WRITE, Permissions, by_our_rule
 from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
@@ -33,7 +33,7 @@ _REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
 # A replica that has committed a heartbeat this recently is not partitioned.
 _FRESH_S = 0.1
 # Module-level aliases, because looking up an enum member is slow.
-_DOWN, _REGISTER = EurekaStatus.DOWN, Right.REGISTER
+_DOWN, _REGISTER = EurekaStatus.DOWN, Permission.REGISTER
 
 # Takes an application and an alias, and returns the id of that instance.
 ResolveAlias = Callable[[Request, str, str], Awaitable[str | None]]
@@ -96,7 +96,7 @@ class Writes:
         if found and (grant is None or grant.allows(_REGISTER, found.name)):
             request[parse.SUBJECT] = {"service_id": str(wanted)}
             if now_s > self._renewed_s + _FRESH_S:
-                self._refuse_if_cut_off()
+                self._refuse_if_partitioned()
             sender = sender_of(request, now_s)
             try:
                 await context.registrar.heartbeat(
@@ -161,12 +161,12 @@ class Writes:
         """Call this after the body has arrived, because the deadline begins now."""
         app, context = request.match_info["app"], self._context
         noted = partial(warn, request)
-        writer = Writer(context, app, instance_id, Rights(request), noted)
+        writer = Writer(context, app, instance_id, Permissions(request), noted)
         request.setdefault(parse.SUBJECT, {})["service_id"] = writer.wanted
-        self._refuse_if_cut_off()
+        self._refuse_if_partitioned()
         return writer
 
-    def _refuse_if_cut_off(self) -> None:
+    def _refuse_if_partitioned(self) -> None:
         """Refuse at once if this replica is partitioned, so that clients try another.
 
         Spring abandons a heartbeat that outlasts its interval, and keeps this replica.
@@ -175,7 +175,7 @@ class Writes:
         # Check this first, because the view is costly.
         if not context.registrar.is_holding():
             longest_s = context.config.request_deadline_seconds
-            refuse_if_cut_off(context.discovery, longest_s)
+            refuse_if_partitioned(context.discovery, longest_s)
 
     async def _body(self, request: Request) -> bytes:
         try:

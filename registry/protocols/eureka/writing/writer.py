@@ -46,7 +46,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import formers_of
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import annotations_for
-from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.protocols.writes import BaseWriter, Permissions, repeated
 from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.indexes import stands_for
 from registry.state.catalog.instances.named_checks import awaits_report
@@ -81,9 +81,14 @@ class Writer(BaseWriter):
     """Carries out one request about one instance."""
 
     def __init__(
-        self, context: Context, app: str, instance_id: str, rights: Rights, warn: Warn
+        self,
+        context: Context,
+        app: str,
+        instance_id: str,
+        permissions: Permissions,
+        warn: Warn,
     ) -> None:
-        super().__init__(context, rights, warn)
+        super().__init__(context, permissions, warn)
         self._identity = app.upper(), instance_id
         self.wanted = stored.service_id_of(app, instance_id)
         # Recomputed whenever this replica has caught up, and for each attempt.
@@ -94,17 +99,17 @@ class Writer(BaseWriter):
     async def with_secrets(self, sent: SentInstance) -> SentInstance:
         """Restore the redacted URLs of an instance that was copied from a list."""
         said = sent.original
-        self.rights.permit(*stored.names_of(said))
+        self.permissions.permit(*stored.names_of(said))
         await self.catch_up()
         request = structs.replace(request_of(sent), service_id=self._service_id)
-        for former in formers_of(request, self.catalog, self.rights.covers):
+        for former in formers_of(request, self.catalog, self.permissions.covers):
             said = with_urls_of(former, said)
         return replace(sent, original=said)
 
     async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
         """Make or replace the registration. ``request`` was made from ``sent``."""
         # Callers also find the instance by its application and other virtual addresses.
-        self.rights.permit(*stored.names_of(sent.original))
+        self.permissions.permit(*stored.names_of(sent.original))
         former = self._predecessor(sent, request)
         if former is not None and (override := self._override(former.service_id)):
             sent = replace(sent, override=override)
@@ -349,7 +354,7 @@ class Writer(BaseWriter):
         app, instance_id = self._identity
         holders = map(self.catalog.holder, (self.wanted, instance_id))
         if any(map(self._is_meant, filter(None, holders))):
-            self.rights.permit(stored.service_name_of(app))
+            self.permissions.permit(stored.service_name_of(app))
 
     def _living(self) -> Registration | None:
         lease = self.catalog.lease(self._service_id)

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Permission
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import struct_response
 from registry.http.guard import grant_of, page_obstacle
@@ -11,11 +11,11 @@ from registry.wire.cluster import Access
 from registry.wire.login import LoginIssuer, LoginOptions
 
 _ANYONE = (
-    Right.REGISTER,
-    Right.DISCOVER,
-    Right.REPORT,
-    Right.LOCK,
-    Right.LINK,
+    Permission.REGISTER,
+    Permission.DISCOVER,
+    Permission.REPORT,
+    Permission.LOCK,
+    Permission.LINK,
     *PER_KEY,
 )
 
@@ -32,16 +32,16 @@ class AccessApi(Endpoints):
         gate = self._context.gate
         grant = grant_of(request, gate, request.headers.get("Authorization"))
         patterns: dict[str, list[str]] = {}
-        for right in (*PER_NAME, *PER_KEY):
+        for permission in (*PER_NAME, *PER_KEY):
             if grant is None:
-                patterns[right.value] = [EVERY] if right in _ANYONE else []
+                patterns[permission.value] = [EVERY] if permission in _ANYONE else []
             else:
-                patterns[right.value] = list(grant.patterns(right))
+                patterns[permission.value] = list(grant.patterns(permission))
         access = Access(
             tokens=not gate.is_open,
             client="" if grant is None or gate.is_open else grant.name,
             admin=grant is not None and grant.is_admin,
-            backup=grant is None or grant.allows(Right.BACKUP, EVERY),
+            backup=grant is None or grant.allows(Permission.BACKUP, EVERY),
             page_writes=page_obstacle(request, gate),
             **patterns,
         )

@@ -20,7 +20,7 @@ from registry.errors import (
     UnknownInstance,
     UnknownService,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
@@ -54,7 +54,7 @@ class BreakerApi(Endpoints):
     @Endpoint(
         "GET /breakers",
         "Circuit breakers that are not closed, with their causes",
-        rule=Rule(Right.DISCOVER, filtered),
+        rule=Rule(Permission.DISCOVER, filtered),
         priority=Priority.COSTLY,
         takes=(*options.BREAKERS, options.PERMITTED, *options.CONSISTENCY),
         answer=wire.Breakers,

@@ -18,7 +18,7 @@ from registry.errors import (
     UnknownService,
     UnknownVersion,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import INDEX_HEADER, fast_struct_response
 from registry.http.guard import permit, seen_by, user_of
 from registry.http.warnings import warn
@@ -111,7 +111,7 @@ class CanaryApi(Endpoints):
 
     async def _body(self, request: web.Request) -> bytes:
         # Both the response and a refusal reveal the service's versions.
-        permit(request, Right.DISCOVER, own_name(request))
+        permit(request, Permission.DISCOVER, own_name(request))
         return await self._context.read_body(request)
 
     async def _step(

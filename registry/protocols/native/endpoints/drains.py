@@ -20,7 +20,7 @@ from registry.errors import (
     NotReplicated,
     TooManyDrains,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, Reply, struct_response
 from registry.http.guard import judged_service, signed, user_of
@@ -38,7 +38,7 @@ from registry.wire.locks import Lock
 MAX_NAMED = 100
 
 _DRAIN: Problems = (*problems.WRITE_BY_ID, *problems.BODY, TooManyDrains)
-DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
+DRAIN = Rule(Permission.REGISTER, is_by_id=True, is_local=True)
 
 
 class DrainingApi(Endpoints):

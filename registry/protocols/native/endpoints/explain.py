@@ -23,7 +23,7 @@ from registry.diagnosis.why.why_links import link_states
 from registry.discovery.hidden_names import Sees, cause_for, line_for
 from registry.errors import AmbiguousId, InvalidField, UnknownServiceId
 from registry.health.leases.check_plan import Plan
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import json_response, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
@@ -62,7 +62,7 @@ MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
-READ_ID = Rule(Right.DISCOVER, is_by_id=True)
+READ_ID = Rule(Permission.DISCOVER, is_by_id=True)
 
 
 class ExplainApi(Endpoints):
@@ -92,11 +92,11 @@ class ExplainApi(Endpoints):
             asked,
             seen_by(request),
             is_exact=is_exact,
-            may_set_policy=may(request, Right.POLICY, asked),
+            may_set_policy=may(request, Permission.POLICY, asked),
         )
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
-            permit(request, Right.DISCOVER, _service_of(asked))
+            permit(request, Permission.DISCOVER, _service_of(asked))
         sees = seen_by(request)
         known = Dependencies(self._context, self._context.versions, sees)
         answer = _why(explanation, why)
@@ -130,7 +130,7 @@ class ExplainApi(Endpoints):
         service_id = await self._service_id(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
-            permit_found(request, Right.DISCOVER, name)
+            permit_found(request, Permission.DISCOVER, name)
         if is_remote(service_id):
             headers |= datacenters.link_headers(self._context, service_id)
         catalog = self._context.catalog
@@ -195,7 +195,7 @@ class ExplainApi(Endpoints):
     @Endpoint(
         "GET /history",
         "The last changes of all services, with their causes",
-        rule=Rule(Right.DISCOVER, watched),
+        rule=Rule(Permission.DISCOVER, watched),
         priority=Priority.COSTLY,
         takes=(options.WATCHED, *options.OF_ALL, options.LIMIT, *options.CONSISTENCY),
         answer=wire.Changes,
@@ -268,7 +268,7 @@ class ExplainApi(Endpoints):
 
 
 def _line_for(request: web.Request, name: str, line: Transition) -> wire.Transition:
-    may_set_policy = may(request, Right.POLICY, name)
+    may_set_policy = may(request, Permission.POLICY, name)
     return _line(line_for(line, seen_by(request), may_set_policy=may_set_policy))
 
 

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from registry.discovery.copies.export import Cursor, ExportPages, Page, Scope
 from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted, TooManyWatchers
-from registry.http.access.grants import EVERY, Right, home_of
+from registry.http.access.grants import EVERY, Permission, home_of
 from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant
@@ -97,7 +97,9 @@ class ExportApi(Endpoints):
     ) -> tuple[Page, Scope]:
         await self._demand_current()
         grant = judged_grant(request)
-        scope = Scope(wanted, grant.patterns(Right.DISCOVER) if grant else (EVERY,))
+        scope = Scope(
+            wanted, grant.patterns(Permission.DISCOVER) if grant else (EVERY,)
+        )
         # An empty list would remove all the link's copies.
         if grant and not scope.permitted:
             raise NotPermitted(

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from registry.coordination.keys.folders import Folders
 from registry.discovery.hidden_names import token_name_for
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import read_headers, struct_response
 from registry.http.connections.request_queue import Priority
@@ -33,7 +33,7 @@ SHOWN = 100
 MAX_NAMED_KEYS = 10
 
 # The handlers restrict the results to the keys that the client's token may read.
-READ_SOME_KEYS = Rule(Right.READ_KEYS)
+READ_SOME_KEYS = Rule(Permission.READ_KEYS)
 
 
 class KeysApi(Endpoints):
@@ -136,18 +136,20 @@ class KeysApi(Endpoints):
         seen = [
             key
             async for key in self._lane.paced(held)
-            if may(request, Right.READ_KEYS, key)
+            if may(request, Permission.READ_KEYS, key)
         ]
         grant, sees = judged_grant(request), seen_by(request)
         named = nsmallest(MAX_NAMED_KEYS, seen)
-        shares_right = (grant is not None and grant.name == terms.owner) or any(
-            may(request, Right.WRITE_KEYS, key) for key in (EVERY, *named)
+        shares_permission = (grant is not None and grant.name == terms.owner) or any(
+            may(request, Permission.WRITE_KEYS, key) for key in (EVERY, *named)
         )
         return KeySession(
             id=session.id,
             name=terms.name,
             node=terms.node,
-            owner=token_name_for(terms.owner, sees, shares_right=shares_right),
+            owner=token_name_for(
+                terms.owner, sees, shares_permission=shares_permission
+            ),
             ttl=terms.ttl_text if terms.lasts_s else "",
             checks=list(dict.fromkeys(checks)),
             endless=not session.can_end,
@@ -163,4 +165,4 @@ def readable_keys(request: web.Request) -> Sequence[str]:
     grant = judged_grant(request)
     if grant is None or grant.is_admin:
         return (EVERY,)
-    return grant.services.get(Right.READ_KEYS, ())
+    return grant.services.get(Permission.READ_KEYS, ())

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from aiohttp import web
 from msgspec.structs import replace
 
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import KNOWN
 from registry.http.answers import struct_response
 from registry.http.guard import may
@@ -44,7 +44,7 @@ class LimitsApi(Endpoints):
         Key and lock totals need the permissions of `GET /cluster`.
         """
         hidden: list[str] = []
-        if not may(request, Right.DISCOVER, EVERY):
+        if not may(request, Permission.DISCOVER, EVERY):
             hidden.append(Limit.LOCKS)
             if not readable_keys(request):
                 hidden += (Limit.KEYS, Limit.KEY_BYTES, Limit.SESSIONS)
@@ -91,18 +91,18 @@ class LimitsApi(Endpoints):
 
 def _sees_filler(request: web.Request, use: LimitUse) -> bool:
     """True if the client may see a filler. For a prefix, it must see all its names."""
-    name, sees_all = use.filler, may(request, Right.DISCOVER, EVERY)
+    name, sees_all = use.filler, may(request, Permission.DISCOVER, EVERY)
     match use.filler_kind:
         case "services" | "policies":
-            return may(request, Right.DISCOVER, name)
+            return may(request, Permission.DISCOVER, name)
         case "keys" if (prefix := prefix_of(name)) is not None:
             return matches_tree(readable_keys(request), prefix)
         case "keys":
-            return may(request, Right.READ_KEYS, name)
+            return may(request, Permission.READ_KEYS, name)
         case "sessions":
             return bool(readable_keys(request))
         case "locks" if service := elected_service(name):
-            return may(request, Right.DISCOVER, service)
+            return may(request, Permission.DISCOVER, service)
         case "locks":
-            return sees_all or may(request, Right.LOCK, name)
+            return sees_all or may(request, Permission.LOCK, name)
     return sees_all

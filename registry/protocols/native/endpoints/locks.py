@@ -27,7 +27,7 @@ from registry.errors import (
     NotListed,
     TooManyLocks,
 )
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import (
@@ -79,7 +79,7 @@ class LocksApi(Endpoints):
     @Endpoint(
         "PUT /locks/{lock}/{id}",
         "Take a lock if it is free. It never waits, and is safe to retry",
-        rule=Rule(Right.LOCK),
+        rule=Rule(Permission.LOCK),
         priority=Priority.LOCK,
         is_fast=True,
         takes=(locks.ADDRESS,),
@@ -103,12 +103,12 @@ class LocksApi(Endpoints):
         context, contender = self._context, self._contender(request)
         body = await context.read_body(request)
         wanted = locks.wanted(contender.lock, request.query, body)
-        holder, service_id, rights = wanted.holder, wanted.service_id, None
+        holder, service_id, permissions = wanted.holder, wanted.service_id, None
         if service := elected_service(contender.lock):
             service_id = await self._full_id(service_id, service)
             grant = judged_grant(request)
-            if grant is not None and not grant.allows(Right.REGISTER, EVERY):
-                rights = grant.patterns(Right.REGISTER)
+            if grant is not None and not grant.allows(Permission.REGISTER, EVERY):
+                permissions = grant.patterns(Permission.REGISTER)
         elif not holder:
             holder = request.remote or "a local client"
         connection = cast(Client, request.protocol)
@@ -118,7 +118,7 @@ class LocksApi(Endpoints):
             holder=holder,
             service_id=service_id,
             address=locks.candidate_address(request.query) if service else "",
-            rights=rights,
+            permissions=permissions,
             deadline_s=context.deadline_s(),
             # Other contenders would wait a whole TTL for a client that has gone.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
@@ -134,7 +134,7 @@ class LocksApi(Endpoints):
     @Endpoint(
         "POST /locks/{lock}/{id}",
         "Renew a lock",
-        rule=Rule(Right.LOCK, is_routine=True),
+        rule=Rule(Permission.LOCK, is_routine=True),
         answer=Lock,
         refused=(*problems.WRITE, *problems.BODY, LockNotHeld),
     )
@@ -147,7 +147,7 @@ class LocksApi(Endpoints):
     @Endpoint(
         "DELETE /locks/{lock}/{id}",
         "Release a lock, after the work has stopped",
-        rule=Rule(Right.LOCK),
+        rule=Rule(Permission.LOCK),
         is_fast=True,
         answer=Lock,
         refused=_OF_HOLDER,
@@ -209,7 +209,11 @@ class LocksApi(Endpoints):
         name = parameters.LOCK.read(request)
         if not _sees(request, name):
             service = elected_service(name)
-            permit(request, Right.DISCOVER if service else Right.LOCK, service or name)
+            permit(
+                request,
+                Permission.DISCOVER if service else Permission.LOCK,
+                service or name,
+            )
         headers = await self._reach(request)
         changed_at = self._context.lock_watches.changed_at(name)
         held = self._held(request, (Kind.SESSION, name), changed_at)
@@ -218,7 +222,7 @@ class LocksApi(Endpoints):
     @Endpoint(
         "DELETE /locks/{lock}",
         "Break a lock. It is granted again a full TTL after its last renewal",
-        rule=Rule(Right.ADMIN, fenced, is_local=True),
+        rule=Rule(Permission.ADMIN, fenced, is_local=True),
         takes=(locks.FENCE,),
         answer=Lock,
         refused=_OF_HOLDER,
@@ -239,8 +243,10 @@ class LocksApi(Endpoints):
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
             return lock
-        may_lead = may(request, Right.REGISTER, service)
-        client = token_name_for(lock.client, seen_by(request), shares_right=may_lead)
+        may_lead = may(request, Permission.REGISTER, service)
+        client = token_name_for(
+            lock.client, seen_by(request), shares_permission=may_lead
+        )
         return msgspec.structs.replace(lock, client=client)
 
     def _has(self, request: Request, name: str, search: str) -> bool:
@@ -268,7 +274,7 @@ class LocksApi(Endpoints):
             return None
         watches = self._context.lock_watches
         if not options.consistency(request.rel_url).stale:
-            watches.wake_when_cut_off()
+            watches.wake_when_partitioned()
         change = partial(watches.change, subject)
         is_race = subject != ALL_SESSIONS
         return Held((watches, subject), change, blocking.wait_s, is_race)
@@ -286,7 +292,11 @@ class LocksApi(Endpoints):
         judge_again(request)
         name, grant = parameters.LOCK.read(request), judged_grant(request)
         service = elected_service(name)
-        permit(request, Right.REGISTER if service else Right.LOCK, service or name)
+        permit(
+            request,
+            Permission.REGISTER if service else Permission.LOCK,
+            service or name,
+        )
         client = "" if grant is None or self._context.gate.is_open else grant.name
         return Contender(name, parameters.CONTENDER.read(request), client)
 
@@ -299,6 +309,8 @@ def _sees(request: Request, name: str) -> bool:
     if name == EVERY_LOCK:
         return False
     if service := elected_service(name):
-        rights = (Right.DISCOVER, Right.REGISTER)
-        return any(may(request, right, service) for right in rights)
-    return may(request, Right.LOCK, name) or may(request, Right.DISCOVER, EVERY)
+        permissions = (Permission.DISCOVER, Permission.REGISTER)
+        return any(may(request, permission, service) for permission in permissions)
+    return may(request, Permission.LOCK, name) or may(
+        request, Permission.DISCOVER, EVERY
+    )

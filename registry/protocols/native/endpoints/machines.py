@@ -32,7 +32,7 @@ from registry.errors import (
     TooManyRegistrations,
     UnknownMachine,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
@@ -44,7 +44,7 @@ from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.native.rules import READ_SOME
-from registry.protocols.writes import Rights
+from registry.protocols.writes import Permissions
 from registry.state.catalog.indexes import host_value
 from registry.support.names.addresses import split_host_port
 from registry.support.wording.enumerations import listed
@@ -60,7 +60,7 @@ MAX_NAMED = 5
 _WIDER = "was written with a token for more services, and only such a token"
 
 # The handlers restrict each write to the services of the client's token.
-WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
+WRITE_MACHINE = Rule(Permission.REGISTER, is_local=True)
 
 
 class MachinesApi(Endpoints):
@@ -168,13 +168,13 @@ class MachinesApi(Endpoints):
         self, request: web.Request, word: str, covered: Iterable[str]
     ) -> None:
         """Warn of services that a maintenance has emptied, or does not cover."""
-        sees, rights = seen_by(request), Rights(request)
+        sees, permissions = seen_by(request), Permissions(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):
             names = listed(empty, MAX_NAMED)
             warn(request, f"this datacenter now has no healthy instance of {names}")
         there = (await self._find(word, sees, is_bounded=False)).instances
         healthy = {i.registration.name for i in there if i.status == Status.HEALTHY}
-        if others := sorted(name for name in healthy if not rights.covers(name)):
+        if others := sorted(name for name in healthy if not permissions.covers(name)):
             warn(
                 request,
                 f"calls to {listed(others, MAX_NAMED)} can still reach this machine: a"
@@ -232,16 +232,18 @@ class MachinesApi(Endpoints):
         self, request: web.Request, *, is_bounded: bool = True
     ) -> tuple[Machine, MachineWriter, float]:
         """Return the machine in the path, the client's writer and the deadline."""
-        word, rights = parameters.MACHINE.read(request), Rights(request)
-        rights.permit_any()
+        word, permissions = parameters.MACHINE.read(request), Permissions(request)
+        permissions.permit_any()
         context, deadline_s = self._context, self._context.deadline_s()
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not context.catalog.rules.machines:
             advice = "machines need `registry upgrade finalize` first"
             raise feature_is_off(context.catalog.rules.schema, advice)
-        writer = MachineWriter(context.catalog, context.registrar, rights.services())
+        writer = MachineWriter(
+            context.catalog, context.registrar, permissions.services()
+        )
         return (
-            await self._find(word, rights.covers, is_bounded=is_bounded),
+            await self._find(word, permissions.covers, is_bounded=is_bounded),
             writer,
             deadline_s,
         )

@@ -11,7 +11,7 @@ from registry.diagnosis.service_states.verdict import verdict_of
 from registry.discovery.machines.failures import failures_of
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import InvalidField, NotDown
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import (
     INDEX_HEADER,
     fast_struct_response,
@@ -158,12 +158,12 @@ class OutagesApi(Endpoints):
     async def failures(self, request: web.Request) -> web.Response:
         provenance = await self._context.reach(options.consistency(request.rel_url))
         headers = read_headers(self._context.catalog.index, provenance)
-        context, rights = self._context, _rights(request)
-        body, until_s = self._failures.get(rights, (b"", 0.0))
+        context, permissions = self._context, _permissions(request)
+        body, until_s = self._failures.get(permissions, (b"", 0.0))
         if context.clock.now_s() >= until_s:
             body = msgspec.json.encode(await failures_of(context, seen_by(request)))
             kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
-            self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
+            self._failures.put(permissions, (body, context.clock.now_s() + kept_s), 1)
         return json_response(body, headers)
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
@@ -177,10 +177,12 @@ class OutagesApi(Endpoints):
         return Dependencies(self._context, self._context.versions, seen_by(request))
 
     async def _nearest(self, request: web.Request, *names: str) -> list[str | None]:
-        return await self._suggestions.of(names, _rights(request), seen_by(request))
+        return await self._suggestions.of(
+            names, _permissions(request), seen_by(request)
+        )
 
 
-def _rights(request: web.Request) -> Hashable:
+def _permissions(request: web.Request) -> Hashable:
     """Return a cache key that is equal for clients that discover the same services."""
     grant = judged_grant(request)
-    return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+    return grant and (grant.is_admin, grant.services.get(Permission.DISCOVER))

@@ -24,7 +24,7 @@ from registry.errors import (
     PolicyChanged,
     TooManyPolicies,
 )
-from registry.http.access.grants import Right, home_of
+from registry.http.access.grants import Permission, home_of
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import (
@@ -173,7 +173,7 @@ class PolicyApi(Endpoints):
         fields = json_object(body)
         policy, position = _policy_in_body(fields, name)
         # Clients of this service will see instances of these services, too.
-        permit(request, Right.DISCOVER, *policy.failover)
+        permit(request, Permission.DISCOVER, *policy.failover)
         self._guard_name(request, name)
         deadline_s = self._context.deadline_s()
         expected = await expected_of(self._context, request, name, deadline_s)
@@ -221,7 +221,7 @@ class PolicyApi(Endpoints):
     @Endpoint(
         "POST /services/{service_name}/policy/preview",
         "What a policy would change, and each version's real share; sets nothing",
-        rule=Rule(Right.DISCOVER, named, is_routine=True),
+        rule=Rule(Permission.DISCOVER, named, is_routine=True),
         priority=Priority.COSTLY,
         takes=options.CONSISTENCY,
         body=POLICY,
@@ -239,7 +239,7 @@ class PolicyApi(Endpoints):
         headers = age_headers(await context.reach(consistency))
         judge_again(request)
         # The response reveals whether these services have instances.
-        permit(request, Right.DISCOVER, *policy.failover)
+        permit(request, Permission.DISCOVER, *policy.failover)
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
         preview = await Previewer(context, name, policy, strategy).preview(position)
@@ -273,7 +273,7 @@ class PolicyApi(Endpoints):
     async def undo(self, request: web.Request) -> web.Response:
         """Restore a policy. Retries are safe: the body names a policy, not a count."""
         context, name = self._context, own_name(request)
-        permit(request, Right.DISCOVER, name)  # The response is the history.
+        permit(request, Permission.DISCOVER, name)  # The response is the history.
         body = await context.read_body(request)
         to, latest = orders.policy_undo(body, partial(warn, request))
         deadline_s = context.deadline_s()
@@ -285,7 +285,7 @@ class PolicyApi(Endpoints):
         try:
             wanted = context.policies.former(name, to, latest)
             if wanted.policy is not None:
-                permit(request, Right.DISCOVER, *wanted.policy.failover)
+                permit(request, Permission.DISCOVER, *wanted.policy.failover)
                 self._guard_name(request, name)
             written = await context.policies.restore(
                 name,
@@ -350,12 +350,12 @@ class PolicyApi(Endpoints):
             return
         seniors_of = catalog.claims.seniors_of
         for senior in (*seniors_of(name), *seniors_of(name, WITH_PORT)):
-            if not may(request, Right.POLICY, senior):
-                is_seen = may(request, Right.DISCOVER, senior)
+            if not may(request, Permission.POLICY, senior):
+                is_seen = may(request, Permission.DISCOVER, senior)
                 raise NotPermitted(
                     f"in xDS, the name {name} reaches"
                     f" {senior if is_seen else 'another service'}, so this policy also"
-                    f" needs that service in {Right.POLICY}"
+                    f" needs that service in {Permission.POLICY}"
                     f" {home_of(judged_grant(request))}"
                 )
 

@@ -10,7 +10,7 @@ from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, PolicyChanged
 from registry.http.access.gate import LOCAL
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.answers import without_encoding
 from registry.http.guard import judged_grant, may, seen_by
 from registry.model import ServiceName
@@ -108,5 +108,5 @@ def author_of(request: web.Request) -> str:
 def authors_for(request: web.Request, service: str) -> Callable[[str], str]:
     """Return a function that shows an author of a policy as the client may see it."""
     sees = seen_by(request)
-    shares_right = may(request, Right.POLICY, service)
-    return partial(token_name_for, sees=sees, shares_right=shares_right)
+    shares_permission = may(request, Permission.POLICY, service)
+    return partial(token_name_for, sees=sees, shares_permission=shares_permission)

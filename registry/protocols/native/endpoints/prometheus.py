@@ -20,7 +20,7 @@ from aiohttp import web
 
 from registry.discovery.reads import PLAIN, InstanceFilter, as_text
 from registry.errors import InvalidField, Overloaded
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import pieces_response, read_headers
 from registry.http.connections.request_queue import Priority
@@ -60,7 +60,7 @@ class PrometheusApi(Endpoints):
     @Endpoint(
         "GET /sd/prometheus",
         "All instances as targets for Prometheus, of every status by default",
-        rule=Rule(Right.DISCOVER, watched),
+        rule=Rule(Permission.DISCOVER, watched),
         priority=Priority.COSTLY,
         takes=(
             options.WATCHED,

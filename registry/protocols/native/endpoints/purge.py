@@ -17,7 +17,7 @@ from registry.diagnosis.service_states.verdict import verdict_of
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField
 from registry.http.access.gate import demand_tree
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import struct_response
 from registry.http.connections.request_queue import Priority
@@ -101,7 +101,9 @@ class PurgeApi(Endpoints):
         groups = {name: Examples(0, []) for name in _GROUPS}
         services: set[str] = set()
         is_of_services = wanted.kind in _OF_SERVICES
-        shows_names = not is_of_services or may(request, Right.DISCOVER, wanted.match)
+        shows_names = not is_of_services or may(
+            request, Permission.DISCOVER, wanted.match
+        )
 
         def note(name: str, label: str) -> None:
             group = groups[name]
@@ -127,7 +129,7 @@ class PurgeApi(Endpoints):
     @Endpoint(
         "POST /purge/{kind}",
         "Remove what a preview has shown, for about a second",
-        rule=Rule(Right.REGISTER, is_local=True),
+        rule=Rule(Permission.REGISTER, is_local=True),
         priority=Priority.BATCH,
         takes=(*purge.SELECTION, purge.INDEX),
         answer=Purged,
@@ -156,19 +158,19 @@ class PurgeApi(Endpoints):
         request[SUBJECT] = {"match": wanted.match}
         match wanted.kind:
             case "policies":
-                permit(request, Right.POLICY, wanted.match)
+                permit(request, Permission.POLICY, wanted.match)
             case "keys" if (prefix := prefix_of(wanted.match)) is not None:
-                demand_tree(judged_grant(request), Right.WRITE_KEYS, prefix)
+                demand_tree(judged_grant(request), Permission.WRITE_KEYS, prefix)
             case "keys":
-                permit(request, Right.WRITE_KEYS, wanted.match)
+                permit(request, Permission.WRITE_KEYS, wanted.match)
             case "locks" | "machines":
-                permit(request, Right.ADMIN, EVERY)
+                permit(request, Permission.ADMIN, EVERY)
             case "sessions":  # Permission is checked for each session separately.
                 grant = judged_grant(request)
-                if grant is not None and not grant.patterns(Right.WRITE_KEYS):
-                    permit(request, Right.WRITE_KEYS, EVERY)
+                if grant is not None and not grant.patterns(Permission.WRITE_KEYS):
+                    permit(request, Permission.WRITE_KEYS, EVERY)
             case _:
-                permit(request, Right.REGISTER, wanted.match)
+                permit(request, Permission.REGISTER, wanted.match)
         await self._context.reach(CONSISTENT)
         return wanted
 
@@ -253,7 +255,7 @@ class PurgeApi(Endpoints):
     def _sessions(self, request: web.Request) -> Iterator[_Item | None]:
         grant, store = judged_grant(request), self._context.keys.store
         client = "" if grant is None or grant.is_admin else grant.name
-        writable = (EVERY,) if grant is None else grant.patterns(Right.WRITE_KEYS)
+        writable = (EVERY,) if grant is None else grant.patterns(Permission.WRITE_KEYS)
         for one in list(store.sessions.values()):
             held, name = store.held.get(one.id, ()), one.terms.name or one.terms.node
             if one.may_be_used_by(client) or (

@@ -6,7 +6,7 @@ from typing import Any
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.machines.records import maintenance_warnings
 from registry.errors import InvalidField
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import (
     Answer,
@@ -35,13 +35,13 @@ from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.check_list import LOST_CHECK, may_have_results
 from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights, current_formers, with_secrets
+from registry.protocols.writes import Permissions, current_formers, with_secrets
 from registry.wire.explanations import IgnoredCheck
 from registry.wire.fields import SERVICE_ID
 from registry.wire.instances import Written
 
-WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
-RENEW = Rule(Right.REGISTER, is_by_id=True, is_routine=True)
+WRITE_ID = Rule(Permission.REGISTER, is_by_id=True)
+RENEW = Rule(Permission.REGISTER, is_by_id=True, is_routine=True)
 
 
 class RegistrationsApi(Endpoints):
@@ -52,7 +52,7 @@ class RegistrationsApi(Endpoints):
     @Endpoint(
         "POST /register",
         "Register an instance, or renew it",
-        rule=Rule(Right.REGISTER),
+        rule=Rule(Permission.REGISTER),
         priority=Priority.REGISTRATION,
         is_fast=True,
         body=registration.SCHEMA,
@@ -63,7 +63,7 @@ class RegistrationsApi(Endpoints):
     async def register(self, request: Request) -> Answer:
         context, registrar = self._context, self._context.registrar
         body, grant = await context.read_body(request), judged_grant(request)
-        may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
+        may_replace = grant is None or grant.allows(Permission.REGISTER, EVERY)
         deadline_s = context.deadline_s()
         wanted = registration.parse_typical(body)
         if wanted is None:
@@ -78,14 +78,16 @@ class RegistrationsApi(Endpoints):
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:
                 subject["service_id"] = wanted.service_id
-        rights = None
+        permissions = None
         if grant is not None and not may_replace:
-            rights = grant.services.get(Right.REGISTER, ())
-            permit(request, Right.REGISTER, wanted.name)
+            permissions = grant.services.get(Permission.REGISTER, ())
+            permit(request, Permission.REGISTER, wanted.name)
             if wanted.service_id is not None:
-                permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
+                permit_found(
+                    request, Permission.REGISTER, *self._former(wanted.service_id)
+                )
         if wanted.has_any_check:
-            own = Rights(request)
+            own = Permissions(request)
             if is_written_back(wanted):
                 noted = partial(warn, request)
                 wanted = await with_secrets(wanted, context, own, noted, deadline_s)
@@ -95,17 +97,17 @@ class RegistrationsApi(Endpoints):
             wanted,
             deadline_s=deadline_s,
             may_replace=may_replace,
-            rights=rights,
+            permissions=permissions,
             # A disconnected client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             user=partial(user_of, request),
-            pod=Rights(request).pod_at(wanted.host) if grant and grant.pod else "",
+            pod=Permissions(request).pod_at(wanted.host) if grant and grant.pod else "",
         )
         texts = warnings_of(request)
         if texts and (lost := "; ".join(filter(LOST_CHECK.search, texts))):
             ignored = IgnoredCheck(wanted.name, service_id, lost)
             context.refusals.note_ignored(ignored, index)
-        if rights is not None and context.catalog.claims.barred:
+        if permissions is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):
                 warn(request, text)
         if context.catalog.machines.has_trouble:
@@ -117,9 +119,9 @@ class RegistrationsApi(Endpoints):
     async def _stored_checks(
         self, request: Request, body: bytes, deadline_s: float
     ) -> tuple[NamedCheck, ...]:
-        sent, rights = registration.parse(body), Rights(request)
-        permit(request, Right.REGISTER, sent.name)
-        formers = await current_formers(sent, self._context, rights, deadline_s)
+        sent, permissions = registration.parse(body), Permissions(request)
+        permit(request, Permission.REGISTER, sent.name)
+        formers = await current_formers(sent, self._context, permissions, deadline_s)
         return checks_at_address(sent, formers)
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:

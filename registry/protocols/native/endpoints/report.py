@@ -14,7 +14,7 @@ import orjson
 from msgspec.structs import replace
 
 from registry.errors import InvalidField, NotCaughtUp, NotPermitted
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import JSON_TYPE, Reply
 from registry.http.callers import client_of
@@ -39,7 +39,7 @@ MAX_SINGLE_BYTES = 4 * 1024
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 _LF, _CR = b"\n\r"
 # A module-level alias, because looking up an enum member is slow.
-_REPORT = Right.REPORT
+_REPORT = Permission.REPORT
 
 
 class ReportApi(Endpoints):
@@ -58,7 +58,7 @@ class ReportApi(Endpoints):
     @Endpoint(
         "POST /report",
         "Report the outcome of calls: one report, a list, or one per line (NDJSON)",
-        rule=Rule(Right.REPORT, is_routine=True),
+        rule=Rule(Permission.REPORT, is_routine=True),
         priority=Priority.BATCH,
         is_fast=True,
         body=report_rules.SCHEMA,
@@ -140,7 +140,7 @@ class ReportApi(Endpoints):
             refused |= {of for of in permitted if of and not permitted[of]}
             reports += compress(part, (permitted[of] for of in concerned))
         try:
-            permit(request, Right.REPORT, *sorted(refused))
+            permit(request, Permission.REPORT, *sorted(refused))
         except NotPermitted as error:
             if not reports:
                 raise
@@ -180,6 +180,8 @@ _ONE_ACCEPTED = _reported(ReportAnswer(accepted=1))
 def _is_permitted(request: Request, service: str | None) -> bool:
     """True if the client may report on ``service``, from ``Reports.service_of``."""
     if service is None:
-        return may(request, Right.REPORT, EVERY)
+        return may(request, Permission.REPORT, EVERY)
     # An invalid name belongs to no service, so its report will be counted as unknown.
-    return ANY_NAME.fullmatch(service) is None or may(request, Right.REPORT, service)
+    return ANY_NAME.fullmatch(service) is None or may(
+        request, Permission.REPORT, service
+    )

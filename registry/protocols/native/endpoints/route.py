@@ -15,7 +15,7 @@ from msgspec.structs import asdict
 from registry.discovery.copies.linked import source_of
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import (
@@ -132,7 +132,7 @@ class RouteApi(Endpoints):
     @Endpoint(
         "POST /route",
         "Several picks. Each succeeds or fails by itself",
-        rule=Rule(Right.DISCOVER, is_routine=True),
+        rule=Rule(Permission.DISCOVER, is_routine=True),
         priority=Priority.BATCH,
         takes=options.CONSISTENCY,
         body=route_options.SCHEMA,
@@ -163,7 +163,7 @@ class RouteApi(Endpoints):
     @Endpoint(
         "POST /route/{service_name}/trial",
         "Get the permit for a trial call to a half-open instance",
-        rule=Rule(Right.REPORT, named, is_routine=True),
+        rule=Rule(Permission.REPORT, named, is_routine=True),
         priority=Priority.BATCH,
         takes=(route_options.ON_TRIAL,),
         answer=wire.TrialPermit,
@@ -373,7 +373,7 @@ def _permitted(
     if isinstance(wanted, RegistryError):
         return wanted
     try:
-        permit(request, Right.DISCOVER, wanted.name)
+        permit(request, Permission.DISCOVER, wanted.name)
     except RegistryError as error:
         return error
     return wanted

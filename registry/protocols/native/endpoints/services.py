@@ -10,7 +10,7 @@ from registry.discovery.reads import EVERY as EVERY_INSTANCE
 from registry.discovery.reads import HEALTHY, PLAIN, InstanceFilter
 from registry.discovery.watch import Watched
 from registry.errors import Overloaded
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import (
     INDEX_HEADER,
@@ -63,7 +63,7 @@ class ServicesApi(Endpoints):
     @Endpoint(
         "GET /services",
         "All services by name. With `index`, it waits for a change",
-        rule=Rule(Right.DISCOVER, rules.listed),
+        rule=Rule(Permission.DISCOVER, rules.listed),
         priority=Priority.COSTLY,
         is_fast=True,
         takes=(*options.OF_ALL, *options.PAGE, *options.CONSISTENCY, *options.BLOCKING),

@@ -28,7 +28,7 @@ from aiohttp import web
 from registry.diagnosis.backup_age import SAME_BACKUP_MS
 from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import LOCAL
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule, every
 from registry.http.answers import (
@@ -121,7 +121,7 @@ class SnapshotApi(Endpoints):
     @Endpoint(
         "GET /snapshot",
         "The whole catalog as a file. `registry snapshot save` also verifies it",
-        rule=Rule(Right.BACKUP, every, is_secret=True),
+        rule=Rule(Permission.BACKUP, every, is_secret=True),
         priority=Priority.COSTLY,
         allows_head=False,
         takes=(*options.CONSISTENCY, options.CONFIRM),

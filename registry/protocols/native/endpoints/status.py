@@ -15,7 +15,7 @@ from msgspec import UNSET
 
 from registry.diagnosis.backup_age import last_backup
 from registry.errors import DiskFailed, InvalidField, NoLeader, NotCaughtUp, Stopping
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import AGE_HEADER, struct_response
 from registry.http.guard import may
@@ -121,7 +121,7 @@ class StatusApi(Endpoints):
         view, vitals = self._context.view(), self._context.vitals()
         has_tokens, same = not self._context.gate.is_open, self._same_tokens(view)
         vitals = replace(vitals, has_tokens=has_tokens, same_tokens=same)
-        if not (sees_all := may(request, Right.DISCOVER, EVERY)):
+        if not (sees_all := may(request, Permission.DISCOVER, EVERY)):
             vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
         key_store = None
         if view.caught_up and (sees_all or readable_keys(request)):
@@ -136,7 +136,7 @@ class StatusApi(Endpoints):
             tls = self._context.config.tls
             body.xds = XdsPort(*where, bool(tls.cert_file), bool(tls.client_ca_file))
         if view.caught_up:
-            is_admin = may(request, Right.ADMIN, EVERY)
+            is_admin = may(request, Permission.ADMIN, EVERY)
             usage = self._context.token_meter.usage(with_names=is_admin)
             body.token_store = usage or UNSET
             saved_ms = self._context.catalog.backups.saved_ms

@@ -34,7 +34,7 @@ from registry.errors import (
     UnknownSync,
     UpgradePending,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
@@ -48,7 +48,7 @@ from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import export, options, parameters, syncs
 from registry.protocols.native.rules import ALL, DECLARE
 from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights, with_secrets
+from registry.protocols.writes import Permissions, with_secrets
 from registry.state.catalog import limits
 from registry.state.catalog.commands import Fence
 from registry.support.names.addresses import host_port
@@ -95,7 +95,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "PUT /syncs/{sync}",
         "The heartbeat that takes or keeps a sync. Send it every 5 seconds",
-        rule=Rule(Right.REGISTER, is_routine=True),
+        rule=Rule(Permission.REGISTER, is_routine=True),
         body=syncs.REPORT_SCHEMA,
         example={"kind": "inventory", "holder": "vm-1/4711", "ttl_seconds": 3600},
         answer=wire.SyncTerm,
@@ -132,7 +132,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "DELETE /syncs/{sync}",
         "Remove a sync that has stopped, with all its copies",
-        rule=Rule(Right.REGISTER, is_local=True),
+        rule=Rule(Permission.REGISTER, is_local=True),
         takes=(options.FORCE,),
         answer=wire.SyncRemoved,
         refused=(*problems.WRITE, InvalidField, UnknownSync, SyncHeld, TooManySyncs),
@@ -149,7 +149,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "GET /syncs/{sync}/copies",
         "The copies of a sync",
-        rule=Rule(Right.REGISTER),
+        rule=Rule(Permission.REGISTER),
         priority=Priority.COSTLY,
         takes=(*options.PAGE, *options.CONSISTENCY),
         answer=wire.Copies,
@@ -183,7 +183,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "POST /syncs/{sync}/copies",
         "Write and remove copies, as the holder of the sync",
-        rule=Rule(Right.REGISTER),
+        rule=Rule(Permission.REGISTER),
         priority=Priority.BATCH,
         body=syncs.CHANGES_SCHEMA,
         example={"term": 1280, "step": 1, "remove": ["db-1"]},
@@ -203,7 +203,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "POST /syncs/{sync}/preview",
         "Check copies without writing them",
-        rule=Rule(Right.REGISTER, is_routine=True),
+        rule=Rule(Permission.REGISTER, is_routine=True),
         priority=Priority.BATCH,
         body=syncs.PREVIEW_SCHEMA,
         example={"put": []},
@@ -230,7 +230,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "GET /syncs/{sync}/names",
         "The names that a sync has reserved, each for one namespace",
-        rule=Rule(Right.REGISTER),
+        rule=Rule(Permission.REGISTER),
         priority=Priority.COSTLY,
         takes=(*options.PAGE, *options.CONSISTENCY),
         answer=wire.ReservedNames,
@@ -250,7 +250,7 @@ class SyncsApi(Endpoints):
     @Endpoint(
         "POST /syncs/{sync}/names",
         "Reserve names that are free, as the holder of the sync",
-        rule=Rule(Right.REGISTER),
+        rule=Rule(Permission.REGISTER),
         priority=Priority.BATCH,
         body=syncs.NAMES_SCHEMA,
         example={
@@ -295,7 +295,7 @@ class SyncsApi(Endpoints):
         fence: Fence | None,
     ) -> list[CopyRemark]:
         """Write copies, or without a fence only check them."""
-        context, rights = self._context, Rights(request)
+        context, permissions = self._context, Permissions(request)
         name, deadline_s = parameters.SYNC.read(request), context.deadline_s()
         terms, peer = Terms(context.registrar.settings), request.remote or ""
 
@@ -304,26 +304,26 @@ class SyncsApi(Endpoints):
             warnings: list[str] = []
             try:
                 copy = syncs.copy_of(item, name, warnings.append, peer, terms)
-                rights.permit(copy.name)
+                permissions.permit(copy.name)
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
                 if is_remote(name):  # A link's copy cannot clash with our instances.
                     await context.registrar.register_copy(
-                        copy, fence, deadline_s=deadline_s, user=rights.user
+                        copy, fence, deadline_s=deadline_s, user=permissions.user
                     )
                     return replace(remark, warnings=warnings[:MAX_WARNINGS] or UNSET)
                 if is_written_back(copy):
                     copy = await with_secrets(
-                        copy, context, rights, warnings.append, deadline_s
+                        copy, context, permissions, warnings.append, deadline_s
                     )
                 warnings += self._copied_twice(name, copy)
                 is_new = context.catalog.copies.get(item.service_id) is None
                 waits = await context.registrar.register_copy(
-                    rights.confined(copy),
+                    permissions.confined(copy),
                     fence,
                     deadline_s=deadline_s,
-                    rights=rights.if_narrow(),
-                    user=rights.user,
+                    permissions=permissions.if_narrow(),
+                    user=permissions.user,
                 )
                 made = context.catalog.copies.get(item.service_id)
                 warnings += barred_warnings(made)
@@ -382,7 +382,7 @@ class SyncsApi(Endpoints):
         ]
 
     def _writer(self, request: web.Request) -> SyncWriter:
-        rights, grant = Rights(request), judged_grant(request)
+        permissions, grant = Permissions(request), judged_grant(request)
         _permit(request)
         is_link = is_remote(parameters.SYNC.read(request))
         return SyncWriter(
@@ -390,8 +390,8 @@ class SyncsApi(Endpoints):
             self._context.discovery,
             parameters.SYNC.read(request),
             client=grant.name if grant else "",
-            covers=(lambda _: True) if is_link else rights.covers,
-            rights=() if is_link else rights.services(),
+            covers=(lambda _: True) if is_link else permissions.covers,
+            permissions=() if is_link else permissions.services(),
             deadline_s=self._context.deadline_s(),
         )
 
@@ -399,7 +399,7 @@ class SyncsApi(Endpoints):
         return NameReserver(
             self._context,
             parameters.SYNC.read(request),
-            covers=Rights(request).covers,
+            covers=Permissions(request).covers,
             deadline_s=self._context.deadline_s(),
         )
 
@@ -437,9 +437,9 @@ def _waiting(
 def _permit(request: web.Request) -> None:
     """Require `link` for a link's datacenter, or else `register` for any service."""
     if datacenter := datacenter_of(parameters.SYNC.read(request)):
-        permit(request, Right.LINK, datacenter)
+        permit(request, Permission.LINK, datacenter)
     else:
-        Rights(request).permit_any()
+        Permissions(request).permit_any()
 
 
 def _page_of(

@@ -13,7 +13,7 @@ from registry.errors import (
     UnknownTokenName,
 )
 from registry.http.access.gate import demand
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.access.managing.manager import Author, TokenManager
 from registry.http.access.managing.survey import TokenPageQuery
 from registry.http.access.rules import ADMIN
@@ -107,8 +107,8 @@ class TokensApi(Endpoints):
         by, name = self._author(request), parameters.TOKEN.read(request)
         sent = await self._read(request, tokens.CHANGE)
         life_ms, entry_id = sent.pop("expires_seconds", None), sent.pop("id", "")
-        rights = tokens.rights_of(sent)
-        written = await self._manager.change(by, name, rights, life_ms, entry_id)
+        permissions = tokens.permissions_of(sent)
+        written = await self._manager.change(by, name, permissions, life_ms, entry_id)
         return self._answer(written)
 
     @Endpoint(
@@ -198,7 +198,7 @@ class TokensApi(Endpoints):
         def judge() -> str:
             authorization = request.headers.get("Authorization")
             grant = grant_of(request, self._context.gate, authorization)
-            demand(grant, Right.ADMIN, EVERY, is_local=True)
+            demand(grant, Permission.ADMIN, EVERY, is_local=True)
             return grant.name if grant else ""
 
         return Author(judge, self._context.config.request_deadline_seconds)

@@ -49,8 +49,8 @@ def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
     if right_path == path and renamed is None:
         return request
     query, respelled = renamed or (url.query, {})
-    right = URL.build(path=right_path, encoded=True)
-    changed = cast(AnyRequest, request.clone(rel_url=right.with_query(query)))
+    target = URL.build(path=right_path, encoded=True)
+    changed = cast(AnyRequest, request.clone(rel_url=target.with_query(query)))
     changed[_RESPELLED] = respelled
     if path in _LISTS and isinstance(changed, web.Request):
         listed = path.strip("/")

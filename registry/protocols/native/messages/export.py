@@ -86,7 +86,7 @@ class AddressRenderer:
         if (policy := catalog.policies.in_force(name)) is not self._policy:
             self._policy, self._split = policy, ordinary_split(policy.routes)
         # Ignore our failover, or two datacenters could switch each other forever.
-        is_panic = catalog.is_all_cut_off(name)
+        is_panic = catalog.is_all_ejected(name)
         instances = catalog.instances_at(key)
         found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
         return msgspec.json.encode(ExportedAddress(*key, [*filter(None, found)]))

@@ -3,7 +3,7 @@
 A client must opt in, or it would conclude that the missing services are gone.
 """
 
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from registry.http.guard import judged_grant, permit
 from registry.http.request import Request
 from registry.protocols.native.messages import options
@@ -16,10 +16,10 @@ def part_of(request: Request) -> Part | None:
     Raises NotPermitted if it may discover nothing, as an empty list would look healthy.
     """
     grant = judged_grant(request)
-    patterns = grant.patterns(Right.DISCOVER) if grant else ()
+    patterns = grant.patterns(Permission.DISCOVER) if grant else ()
     if options.PERMITTED.read(request.query) and patterns and EVERY not in patterns:
         return Part.of(patterns)
-    permit(request, Right.DISCOVER, EVERY)
+    permit(request, Permission.DISCOVER, EVERY)
     return None
 
 

@@ -15,7 +15,7 @@ import msgspec
 from registry.errors import InvalidField
 from registry.http.access import token_file
 from registry.http.access.entries import CLUSTER_PREFIX
-from registry.http.access.managing.edits import RIGHTS
+from registry.http.access.managing.edits import PERMISSIONS
 from registry.http.reading.json_body import Fields, optional_object
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.protocols.native.messages.options import LIMIT
@@ -81,7 +81,7 @@ _ENTRIES = fields.tested(
     ),
 )
 CREATE = (*_rows(*(name for name in _ENTRY if name != "sha256")), _SECRET, _EXPIRES)
-CHANGE = (*_rows(*RIGHTS), _AS_DISCOVER, _EXPIRES, ID)
+CHANGE = (*_rows(*PERMISSIONS), _AS_DISCOVER, _EXPIRES, ID)
 ROTATE = (_SECRET, _OVERLAP, _EXPIRES, ID)
 IMPORT = (
     Field("tokens", _ENTRIES, "Keep a name's entries together", is_required=True),
@@ -128,7 +128,7 @@ def entry_of(sent: Fields) -> TokenEntry:
         raise InvalidField(redact(f"the token {error}"[:200])) from None
 
 
-def rights_of(sent: Fields) -> Fields:
+def permissions_of(sent: Fields) -> Fields:
     """Return the permissions to replace. A ``per_second`` of 0 lifts the limit."""
     sent = dict(sent)
     if sent.pop(_AS_DISCOVER.name, False):

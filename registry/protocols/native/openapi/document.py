@@ -151,9 +151,9 @@ def _needed(rule: Rule) -> str:
     if rule is OPEN:
         return "Needs no token."
     is_any = rule in (KNOWN, METRICS) and not rule.is_by_id
-    needed = "any token" if is_any else f"a token with `{rule.right}`"
+    needed = "any token" if is_any else f"a token with `{rule.permission}`"
     text = f"If the registry has tokens, this needs {needed}."
-    if rule.right is BACKUP.right:
+    if rule.permission is BACKUP.permission:
         text += ' While no token has that, `discover = ["*"]` is enough.'
     if rule.is_local:
         text += " Without tokens it is only accepted from the replica's own machine."

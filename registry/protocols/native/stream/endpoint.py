@@ -18,7 +18,7 @@ from aiohttp.http import HttpVersion11
 
 from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.access.token_file import Tokens
@@ -164,7 +164,7 @@ class EventsApi(Endpoints):
     @Endpoint(
         "GET /events",
         "A stream of changes as server-sent events. It resumes after the last id",
-        rule=Rule(Right.DISCOVER, watched),
+        rule=Rule(Permission.DISCOVER, watched),
         priority=Priority.WATCH,
         allows_head=False,
         takes=(

@@ -14,7 +14,7 @@ from envoy.service.accesslog.v3.als_pb2 import StreamAccessLogsMessage
 from google.protobuf.message import DecodeError
 
 from registry.errors import BadRequest, BodyTimeout
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.limits.budgets.pacer import SLICE
 from registry.protocols.xds.grpc.log_entries import (
     LoggedCall,
@@ -194,7 +194,7 @@ class LogStream:
         if not ANY_NAME.fullmatch(service):
             self._logs.entries["ignored"] += len(calls)
             return
-        if not access.allows(service, Right.REPORT):
+        if not access.allows(service, Permission.REPORT):
             self._drop(len(calls), "not_permitted", service_name=service)
             return
         said, token, address = self._said, access.token_name, self._call.caller.address

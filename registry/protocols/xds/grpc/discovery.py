@@ -15,7 +15,7 @@ from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.xds.grpc.access_logs import AccessLogs
 from registry.protocols.xds.grpc.pool import Pool
 from registry.protocols.xds.grpc.server import Server
-from registry.protocols.xds.grpc.stream import CUT_OFF, Bounds, Shared
+from registry.protocols.xds.grpc.stream import PARTITIONED, Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
@@ -71,7 +71,7 @@ class GrpcDiscovery:
         while True:
             await self._until_stale()
             log.warning("Sending xDS clients to other replicas")
-            while self._shared.is_cut_off() or not self._is_caught_up():
+            while self._shared.is_partitioned() or not self._is_caught_up():
                 await self._pause()
                 await asyncio.sleep(bounds.open_s)
 
@@ -85,15 +85,15 @@ class GrpcDiscovery:
             await asyncio.sleep(shared.bounds.check_every_s)
             if not self._is_caught_up():
                 behind_s += shared.bounds.check_every_s
-            elif shared.is_cut_off():
+            elif shared.is_partitioned():
                 return
             else:
                 behind_s = 0.0
 
     async def _pause(self) -> None:
         bounds = self._shared.bounds
-        self.streams.end_all(lambda: NotCaughtUp(CUT_OFF))
-        self.logs.end_all(lambda: NotCaughtUp(CUT_OFF))
+        self.streams.end_all(lambda: NotCaughtUp(PARTITIONED))
+        self.logs.end_all(lambda: NotCaughtUp(PARTITIONED))
         await self.server.pause()
         await asyncio.sleep(bounds.closed_s)
         # A replica that has not caught up would refuse every client.

@@ -30,7 +30,7 @@ from registry.errors import (
     Unauthenticated,
 )
 from registry.http.access.gate import LOCAL
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Permission
 from registry.http.fillers import Filler
 from registry.http.request import ConnectionPeer
 from registry.limits.budgets.holdings import Holdings
@@ -73,7 +73,7 @@ _SMALL_RESPONSE_BYTES = 16 * 1024
 _NOTED_AT_ONCE = 100
 # A stream is authenticated again at this interval, so that its token counts as in use.
 ADMIT_EVERY_S = 600.0
-CUT_OFF = "this replica has lost its leader; ask another one"
+PARTITIONED = "this replica has lost its leader; ask another one"
 
 # Counts a stream for a user. Raises TooManyWatchers.
 Claim = Callable[[Any, str], None]
@@ -169,7 +169,7 @@ class Shared:
             self._listed[key] = (names, frozenset(names))
         return self._listed[key][1]
 
-    def is_cut_off(self) -> bool:
+    def is_partitioned(self) -> bool:
         """True if this replica has had no contact with a leader for too long."""
         return self.context.view().age_s > self.bounds.silence_s
 
@@ -234,7 +234,7 @@ class Access:
             raise
         expires_s = self._grant.expires_s if self._grant else None
         self._until_s = min(expires_s or inf, self._gate.wall_s() + ADMIT_EVERY_S)
-        return _rights(former) != _rights(self._grant)
+        return _permissions(former) != _permissions(self._grant)
 
     def count(self, now_s: float) -> None:
         """Count the stream as one request of its token. Raises TooManyRequests."""
@@ -248,8 +248,10 @@ class Access:
                 retry_after_s=ceil(wait_s),
             )
 
-    def allows(self, service: str, right: Right = Right.DISCOVER) -> bool:
-        return self._grant is None or self._grant.allows(right, service)
+    def allows(
+        self, service: str, permission: Permission = Permission.DISCOVER
+    ) -> bool:
+        return self._grant is None or self._grant.allows(permission, service)
 
     def refuse(self, service: str) -> None:
         """Note that the client has asked for a service that it may not discover."""
@@ -262,8 +264,8 @@ class Access:
         )
 
 
-def _rights(grant: Grant | None) -> object:
-    return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+def _permissions(grant: Grant | None) -> object:
+    return grant and (grant.is_admin, grant.services.get(Permission.DISCOVER))
 
 
 def _is_set(node: Any, key: str) -> bool:
@@ -439,7 +441,7 @@ class Stream:
         # A stale replica refuses a client that has state, as that state may be newer. A
         # client without state gets the last known state.
         if is_first and has_state and answer_age_ms(self._shared.context.view()):
-            raise NotCaughtUp(CUT_OFF)
+            raise NotCaughtUp(PARTITIONED)
         subscription = self._conversation.of(kind)
         is_rejection = request.HasField("error_detail")
         if subscription.answer(request.response_nonce, is_rejection=is_rejection):
@@ -556,7 +558,9 @@ class Stream:
             self._wants_lease, self._lease_due_s = False, now_s + ejection_lease.RENEW_S
             suspends = not answer_age_ms(context.view())
             async for names in self._shared.lane.slices(self._only or [EVERY]):
-                suspends &= all(access.allows(name, Right.REPORT) for name in names)
+                suspends &= all(
+                    access.allows(name, Permission.REPORT) for name in names
+                )
             await self._wire.write(ejection_lease.response(suspends=suspends))
 
     async def _respond(self) -> None:

@@ -26,7 +26,7 @@ class Absences:
                 self.unhealthy[version] += fails(one.status, one.cause)
             elif not is_forced_open(one):
                 self._healthy[version] += 1
-                if one.breaker and one.is_cut_off:
+                if one.breaker and one.is_ejected:
                     self.cut_off[version] += 1
                     self.on_trial[version] += (
                         one.breaker.state is BreakerState.HALF_OPEN

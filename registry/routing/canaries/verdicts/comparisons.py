@@ -316,7 +316,7 @@ class Comparisons(Listener):
         others = (
             i for i in service.every() if i.registration.version != release.version
         )
-        return all(one.is_cut_off or one.status is not Status.HEALTHY for one in others)
+        return all(one.is_ejected or one.status is not Status.HEALTHY for one in others)
 
     def _needs_comparison(self, item: ServiceCounts, release: Release | None) -> bool:
         if is_running(release):

@@ -12,6 +12,7 @@ name. These *stand-ins* are derived, and never stored.
 2. The first such link counts, in the operator's order. But its datacenter may be gone,
    so a link moves back if it had been silent for ``GONE_S`` at another link's last
    report. It comes last if it has ended, or has had no source for ``TAKE_OVER_S``.
+   A link keeps its place even if all its copies are held back.
 3. No stand-in has the address of one of the service's own instances, or since schema
    13 a ``vacated`` one. A call to that address would arrive here, and not in the west.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.

@@ -86,9 +86,9 @@ def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
 def _rank(state: State, slot: Slot) -> tuple[bool, bool, int]:
     """Rank instances for a merge: healthy first, then not ejected, then newest."""
     breaker = state.breakers.get(slot.key)
-    is_cut_off = breaker is not None and breaker.state in CUT_OFF
+    is_ejected = breaker is not None and breaker.state in CUT_OFF
     newest = state.leases[slot.ids[-1]].registration.generation
-    return slot.status is Status.HEALTHY, not is_cut_off, newest
+    return slot.status is Status.HEALTHY, not is_ejected, newest
 
 
 def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceId, ...]:

@@ -474,7 +474,7 @@ def barred_by(registration: Registration, tag: str = SPELLING) -> str:
     return ""
 
 
-def rights_that_matter(
+def permissions_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
     """Return the permissions for services that could compete for the same names.

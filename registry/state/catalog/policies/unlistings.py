@@ -155,11 +155,11 @@ class Unlisting:
         insert: Callable[[list[Rank], Rank], None],
     ) -> None:
         is_rolled_back = one.registration.version in self.versions
-        is_cut_off = one.breaker is not None and one.is_cut_off
-        is_off = is_forced_open(one) if is_rolled_back else is_cut_off
+        is_ejected = one.breaker is not None and one.is_ejected
+        is_off = is_forced_open(one) if is_rolled_back else is_ejected
         if is_off or status_if_listed(one) is not Status.HEALTHY:
             return
-        rank = is_rolled_back, is_cut_off, not one.is_elected, key
+        rank = is_rolled_back, is_ejected, not one.is_elected, key
         own = one.registration
         if (case := (self._labels_of(own), own.tags)) != self._last[0]:
             self._last = case, self._roles(own)

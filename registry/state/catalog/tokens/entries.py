@@ -84,7 +84,7 @@ class TokenEntry(
         """A short form of the identity, which administrators may see."""
         return id_of(self.identity)
 
-    def without_rights(self) -> TokenEntry:
+    def without_permissions(self) -> TokenEntry:
         return TokenEntry(
             self.name,
             self.sha256,

@@ -99,9 +99,9 @@ class StoredTokens(Store):
         for entry in (old.entry for old in former.tokens):
             now, most = self.by_identity.get(entry.identity), self._limits.tokens
             if now is None:
-                _put(self.removed, entry.identity, entry.without_rights(), most)
+                _put(self.removed, entry.identity, entry.without_permissions(), most)
             if entry.has_keys and not (now and now.entry.has_keys):
-                _put(self.lost_keys, entry.identity, entry.without_rights(), most)
+                _put(self.lost_keys, entry.identity, entry.without_permissions(), most)
         for new in command.tokens:
             self.removed.pop(new.entry.identity, None)
             if new.entry.has_keys:

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from registry.client import AsyncRegistry
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.model import BreakerState
 from registry.state.catalog.commands import SetBreaker
 from registry.state.catalog.policies.policy import for_callers
@@ -23,7 +23,7 @@ def canary(pct):
 
 
 def tokens(*discovered):
-    guest = token_file.entry("guest", {Right.DISCOVER: discovered}, admin=False)
+    guest = token_file.entry("guest", {Permission.DISCOVER: discovered}, admin=False)
     return token_file.read(
         ENTRIES["ops"] % TOKENS["ops"][1] + guest % TOKENS["guest"][1]
     )

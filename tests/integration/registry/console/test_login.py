@@ -5,7 +5,7 @@ import pytest
 from bench.launchers.browser import Page, browsing
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.token_file import read
 from registry.state.catalog.tokens.entries import TokenEntry
 from tests.support.api.harness import Harness, running
@@ -182,7 +182,9 @@ async def test_a_team_sees_its_part_live_and_follows_its_rights() -> None:
 
 async def test_a_token_that_may_see_nothing_is_told_so() -> None:
     token, digest = TOKENS["shop"]
-    only = token_file.entry("shop", {Right.REGISTER: ["shop"]}, admin=False) % digest
+    only = (
+        token_file.entry("shop", {Permission.REGISTER: ["shop"]}, admin=False) % digest
+    )
     async with running(gate=Gate(read(only))) as harness, browsing() as page:
         await page.open(harness.url)
         await page.write(token, into="#token")

@@ -8,7 +8,7 @@ from registry.commands.diagnose.doctor import services
 from registry.commands.diagnose.doctor.services import OLD_LISTS, Services, services_of
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.harness import Harness, running
 from tests.support.fakes.cluster_documents import status
 
@@ -96,7 +96,7 @@ async def test_service_whose_breakers_cut_off_all_instances_is_named() -> None:
 
 async def test_what_could_not_be_seen_is_unknown() -> None:
     own = token_file.mint()
-    entry = token_file.entry("shop", {Right.DISCOVER: ["shop"]}, admin=False)
+    entry = token_file.entry("shop", {Permission.DISCOVER: ["shop"]}, admin=False)
     async with running(gate=Gate(token_file.read(entry % own[1]))) as harness:
         refused = await seen(harness)
     async with running() as harness:

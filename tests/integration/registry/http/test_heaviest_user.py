@@ -16,8 +16,17 @@ from tests.support.until import until
 
 pytestmark = pytest.mark.slow
 
-RIGHTS = {"register": ["*"], "discover": ["*"], "report": ["*"], "write_keys": ["*"]}
-TOKENS = entry("buggy", **RIGHTS) + entry("shop", **RIGHTS) + entry("ops", backup=True)
+PERMISSIONS = {
+    "register": ["*"],
+    "discover": ["*"],
+    "report": ["*"],
+    "write_keys": ["*"],
+}
+TOKENS = (
+    entry("buggy", **PERMISSIONS)
+    + entry("shop", **PERMISSIONS)
+    + entry("ops", backup=True)
+)
 BUGGY, SHOP = bearer("buggy"), bearer("shop")
 MOST = "this client holds the most"
 

@@ -11,7 +11,7 @@ from bench.launchers.issuer import CLUSTER, SHOP, URL, Signer, admit
 from registry.errors import RegistryError
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.node import issuer_keys
 from registry.node.issuer_fetch import Published
 from registry.node.issuer_keys import KEYS_MISSING, KEYS_STALE, IssuerKeys
@@ -200,7 +200,7 @@ async def test_issuers_at_one_new_address_do_not_share_their_former_keys(tmp_pat
     both = f"{_at('typo')}\n{_at('typo', name='other')}".replace("{name}", "a", 1)
     replica = await _changed(tmp_path, _at("old"), both, None, restarts=False)
     await asyncio.sleep(2)
-    assert admit(replica.gate, CLUSTER.token()).services[Right.REGISTER] == ("a",)
+    assert admit(replica.gate, CLUSTER.token()).services[Permission.REGISTER] == ("a",)
 
 
 @virtually

@@ -12,12 +12,12 @@ from registry.model import (
     RegistrationRequest,
     ServiceName,
 )
-from registry.protocols.writes import BaseWriter, Rights
+from registry.protocols.writes import BaseWriter, Permissions
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 
-class RemoteClient(Rights):
+class RemoteClient(Permissions):
     """A client on another machine, with the right for shop or for all services."""
 
     def __init__(self, *, covers_all: bool) -> None:

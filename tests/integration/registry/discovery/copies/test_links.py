@@ -7,7 +7,7 @@ import orjson
 import pytest
 
 from registry.discovery.copies.export import ExportPages, Scope
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.protocols.native.messages import export
 from registry.state.catalog import limits
 from registry.state.catalog.rules import SchemaOf
@@ -101,9 +101,9 @@ async def test_a_link_reserves_no_names():
 
 
 async def test_any_token_with_the_right_takes_over_or_removes_a_link():
-    west = {Right.LINK: ["west"]}
+    west = {Permission.LINK: ["west"]}
     async with running() as api:
-        permit(api, shop=west, guest=west, policy={Right.REGISTER: ["*"]})
+        permit(api, shop=west, guest=west, policy={Permission.REGISTER: ["*"]})
         first = await Link(api, headers=by("shop")).report()
         await first.put("10.0.0.1")
         await first.report(stopping=True)

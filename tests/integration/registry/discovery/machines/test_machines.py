@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from registry.discovery.machines.records import MAX_AT_AN_ADDRESS, record_request
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.wire.explanations import Why
 from registry.wire.machines import Machines, MachineWithInstances
 from tests.support.api.crowds import DB, describe, fail, read, run, separate, serving
@@ -275,7 +275,7 @@ async def test_an_instance_that_consuls_catalog_moves_leaves_its_machine() -> No
 
 def two_teams() -> Gate:
     """The token `guest` may register and discover only `cafe`."""
-    rights = {Right.REGISTER: ["cafe"], Right.DISCOVER: ["cafe"]}
+    rights = {Permission.REGISTER: ["cafe"], Permission.DISCOVER: ["cafe"]}
     entries = ENTRIES | {"guest": token_file.entry("guest", rights, admin=False)}
     return Gate(token_file.read("".join(e % TOKENS[n][1] for n, e in entries.items())))
 
@@ -421,7 +421,7 @@ async def test_a_registration_that_lands_in_a_maintenance_is_warned(way: str) ->
 
 async def test_a_maintenance_names_emptied_and_uncovered_services() -> None:
     token, digest = token_file.mint()
-    rights = {Right.REGISTER: ["shop*"], Right.DISCOVER: ["shop*", "billing"]}
+    rights = {Permission.REGISTER: ["shop*"], Permission.DISCOVER: ["shop*", "billing"]}
     entry = token_file.entry("team", rights, admin=False) % digest
     async with serving(gate=Gate(token_file.read(entry))) as harness:
         await describe(harness)

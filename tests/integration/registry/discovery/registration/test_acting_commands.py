@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.harness import Harness, running
 
 WEB = {"name": "web", "host": "10.0.0.1", "port": 80, "service_id": "web-1"}
@@ -240,10 +240,11 @@ async def test_services_that_a_host_leaves_without_instances_are_named() -> None
 
 async def test_holder_of_one_service_acts_on_its_own_instances_by_address() -> None:
     own, writer = token_file.mint(), token_file.mint()
-    rights = {Right.REGISTER: ["web"], Right.DISCOVER: ["web"]}
+    rights = {Permission.REGISTER: ["web"], Permission.DISCOVER: ["web"]}
     entries = (
         token_file.entry("own", rights, admin=False) % own[1],
-        token_file.entry("writer", {Right.REGISTER: ["web"]}, admin=False) % writer[1],
+        token_file.entry("writer", {Permission.REGISTER: ["web"]}, admin=False)
+        % writer[1],
         token_file.entry("ops", {}, admin=True) % (ops := token_file.mint())[1],
     )
     async with running(gate=Gate(token_file.read("".join(entries)))) as harness:

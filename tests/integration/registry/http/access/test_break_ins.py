@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 
 from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.telemetry.log_format import LineRenderer
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
@@ -180,7 +180,7 @@ async def test_only_the_owner_may_use_the_admin_socket(
 
 
 async def test_a_token_has_a_rate_limit() -> None:
-    rights = {Right.REGISTER: ["*"]}
+    rights = {Permission.REGISTER: ["*"]}
     entry = token_file.entry("busy", rights, admin=False, per_second=0.01)
     token, digest = token_file.mint()
     gate = gate_of("ops")

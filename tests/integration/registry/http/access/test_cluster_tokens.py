@@ -11,7 +11,7 @@ from bench.launchers.issuer import CLUSTER, URL
 from registry.errors import RegistryError
 from registry.http.access import token_file
 from registry.http.access.accounts import Issuer
-from registry.http.access.grants import STRANGER, Right
+from registry.http.access.grants import STRANGER, Permission
 from registry.http.access.logins import KeySet, usable_keys
 from registry.http.request import ConnectionPeer
 from registry.protocols.consul.frontend import ConsulFrontend
@@ -60,8 +60,8 @@ class Client:
                 return error.status
             return "no keys" if grant is STRANGER else grant.patterns(right)
 
-        keys = of(Right.READ_KEYS, gate.admit_optional, Right.READ_KEYS)
-        return of(Right.DISCOVER, gate.admit), keys
+        keys = of(Permission.READ_KEYS, gate.admit_optional, Permission.READ_KEYS)
+        return of(Permission.DISCOVER, gate.admit), keys
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ import pytest
 from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.model import ServiceId
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.writing.ids import Client, private_id
@@ -33,13 +33,13 @@ from tests.support.until import STEP_DEADLINE_S
 pytestmark = pytest.mark.usefixtures("token_kind")
 
 HERE, THERE, ELSEWHERE = "10.0.0.1", "10.0.0.2", "10.0.0.3"
-RIGHTS = {
-    "a": {Right.REGISTER: ["a"], Right.DISCOVER: ["*"]},
-    "b": {Right.REGISTER: ["b"], Right.DISCOVER: ["*"]},
-    "narrow": {Right.REGISTER: ["a"], Right.DISCOVER: ["a"]},
+PERMISSIONS = {
+    "a": {Permission.REGISTER: ["a"], Permission.DISCOVER: ["*"]},
+    "b": {Permission.REGISTER: ["b"], Permission.DISCOVER: ["*"]},
+    "narrow": {Permission.REGISTER: ["a"], Permission.DISCOVER: ["a"]},
     "ops": {},
 }
-TOKENS = {name: token_file.mint() for name in RIGHTS}
+TOKENS = {name: token_file.mint() for name in PERMISSIONS}
 
 
 class Step(NamedTuple):
@@ -115,7 +115,7 @@ def eureka_life(name: str) -> list[Step]:
 async def replica() -> AsyncIterator[Harness]:
     entries = [
         token_file.entry(name, rights, admin=not rights) % TOKENS[name][1]
-        for name, rights in RIGHTS.items()
+        for name, rights in PERMISSIONS.items()
     ]
     gate = Gate(token_file.read("".join(entries)))
     settings = RegistrationDefaults(300.0, exclusive=True)

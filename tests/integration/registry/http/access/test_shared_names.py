@@ -13,7 +13,7 @@ from registry.client import AsyncRegistry
 from registry.client.calling.names import url_name
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
@@ -26,15 +26,19 @@ from tests.support.api.links import Link
 from tests.support.dns_bed import DnsBed
 
 NAMES = ("shop", "Shop", "shop:80", "db", "DB", "primary.db", "leader.db")
-RIGHTS = {
-    name: {Right.REGISTER: [name], Right.POLICY: [name], Right.DISCOVER: ["*"]}
+PERMISSIONS = {
+    name: {
+        Permission.REGISTER: [name],
+        Permission.POLICY: [name],
+        Permission.DISCOVER: ["*"],
+    }
     for name in NAMES
 } | {
-    "both": {Right.REGISTER: ["shop", "Shop", "cart"]},
-    "blind": {Right.REGISTER: ["Shop"], Right.DISCOVER: ["Shop"]},
+    "both": {Permission.REGISTER: ["shop", "Shop", "cart"]},
+    "blind": {Permission.REGISTER: ["Shop"], Permission.DISCOVER: ["Shop"]},
     "ops": {},
 }
-TOKENS = {name: token_file.mint() for name in RIGHTS}
+TOKENS = {name: token_file.mint() for name in PERMISSIONS}
 FIRST, SECOND = "10.0.0.1", "10.0.0.2"
 LOCK = "/locks/leader:db/0123456789abcdef"
 
@@ -118,7 +122,7 @@ class Platform:
 async def platform():
     entries = [
         token_file.entry(f"t{number}", rights, admin=not rights) % TOKENS[name][1]
-        for number, (name, rights) in enumerate(RIGHTS.items())
+        for number, (name, rights) in enumerate(PERMISSIONS.items())
     ]
     gate = Gate(token_file.read("".join(entries)))
     protocols = [ConsulFrontend, EurekaFrontend, XdsFrontend]

@@ -24,7 +24,12 @@ from tests.support.until import STEP_DEADLINE_S, until
 
 pytestmark = pytest.mark.slow
 
-RIGHTS = {"discover": ("shop",), "read_keys": ("a*",), "lock": ("job",), "backup": True}
+PERMISSIONS = {
+    "discover": ("shop",),
+    "read_keys": ("a*",),
+    "lock": ("job",),
+    "backup": True,
+}
 EXPIRES_S = 10**10
 CLUSTERS = "/v3/discovery:clusters"
 
@@ -41,7 +46,7 @@ async def with_team(**options):
         await api.add("shop", headers=OPS)
         await api.request("PUT", "/v1/kv/a", raw=b"1", headers=OPS)
         made = made_in_cluster(
-            api.context, "team", expires_ms=EXPIRES_S * 1000, **RIGHTS
+            api.context, "team", expires_ms=EXPIRES_S * 1000, **PERMISSIONS
         )
         async with asyncio.timeout(STEP_DEADLINE_S):
             yield api, bearer(await made)
@@ -106,7 +111,7 @@ async def test_every_wait_ends_with_its_token(end, plain):
 async def test_the_end_of_another_token_wakes_no_client():
     async with with_team() as (api, team):
         waits = await waits_of(api, team)
-        other = bearer(await made_in_cluster(api.context, "other", **RIGHTS))
+        other = bearer(await made_in_cluster(api.context, "other", **PERMISSIONS))
         path = f"/locks/job?index={api.context.catalog.index}&wait=60s"
         ended = asyncio.create_task(api.get(path, other))
         await until(lambda: api.context.watchers.count > len(waits))

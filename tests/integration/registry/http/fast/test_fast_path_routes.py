@@ -20,19 +20,20 @@ from tests.support.simulation.loop import SimLoop
 ALL = Settings(frontends=(ConsulFrontend, EurekaFrontend))
 TEAM = 'register = ["web*"]\ndiscover = ["web*"]\nreport = ["web"]\nwrite_keys = ["a*"]'
 TEAM += '\nlock = ["job"]'
-RIGHTS = {
+PERMISSIONS = {
     "admin": "admin = true",
     "team": TEAM,
     "limited": f"{TEAM}\nper_second = 25",
     "reader": 'discover = ["*"]\nread_keys = ["*"]\nbackup = true',
     "other": 'register = ["api"]\ndiscover = ["api"]',
 }
-TOKENS = {name: token_file.mint() for name in (*RIGHTS, "unknown")}
+TOKENS = {name: token_file.mint() for name in (*PERMISSIONS, "unknown")}
 
 
 def tokens(*names):
     entries = [
-        f'[[token]]\nname = "{name}"\nsha256 = "{TOKENS[name][1]}"\n{RIGHTS[name]}\n'
+        f'[[token]]\nname = "{name}"\nsha256 = "{TOKENS[name][1]}"\n'
+        f"{PERMISSIONS[name]}\n"
         for name in names
     ]
     named = f'[[token]]\nname = "pod"\ncertificate = "pod.test"\n{TEAM}\n'
@@ -146,7 +147,7 @@ def in_virtual_time(scenario, *, has_tokens=True):
     async def run():
         async with both(ALL) as sides:
             for side in (sides.plain, sides.fast):
-                side.context.gate.tokens = tokens(*RIGHTS) if has_tokens else None
+                side.context.gate.tokens = tokens(*PERMISSIONS) if has_tokens else None
             await scenario(sides)
 
     loop = SimLoop()

@@ -7,7 +7,7 @@ import pytest
 from registry.errors import NoLeader
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.support.wording.redaction import HIDDEN
 from tests.integration.registry.protocols.consul.reading.reader import reader
 from tests.support.api.tokens import bearer
@@ -159,7 +159,7 @@ async def test_cached_definition_reaches_only_clients_that_may_register_it():
     tokens, file = {}, ""
     for number, pattern in enumerate(allowed):
         tokens[pattern], digest = token_file.mint()
-        rights = {Right.REGISTER: [pattern], Right.DISCOVER: ["*"]}
+        rights = {Permission.REGISTER: [pattern], Permission.DISCOVER: ["*"]}
         file += token_file.entry(f"t{number}", rights, admin=False) % digest
     async with reader(gate=Gate(token_file.read(file))) as consul:
         consul.headers = bearer(tokens["*"])

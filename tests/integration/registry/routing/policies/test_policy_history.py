@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from registry.commands.asking import replicas
 from registry.commands.root import root
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.state.catalog.commands import SetPolicy
 from registry.state.catalog.policies.policy import Policy, Route, Subset
 from tests.support.api.harness import running
@@ -68,7 +68,7 @@ async def test_the_history_says_who_has_changed_what() -> None:
     ]
 
 
-def give_guest(at: Bed, rights: dict[Right, list[str]]) -> None:
+def give_guest(at: Bed, rights: dict[Permission, list[str]]) -> None:
     guest = token_file.entry("guest", rights, admin=False) % TOKENS["guest"][1]
     ops = ENTRIES["ops"] % TOKENS["ops"][1]
     at.api.context.gate.tokens = token_file.read(ops + guest)
@@ -77,13 +77,13 @@ def give_guest(at: Bed, rights: dict[Right, list[str]]) -> None:
 @pytest.mark.parametrize(
     ("rights", "author"),
     [
-        ({Right.DISCOVER: ["checkout"]}, "another client"),
-        ({Right.DISCOVER: ["checkout", "ops"]}, "ops"),
-        ({Right.DISCOVER: ["checkout"], Right.POLICY: ["checkout"]}, "ops"),
+        ({Permission.DISCOVER: ["checkout"]}, "another client"),
+        ({Permission.DISCOVER: ["checkout", "ops"]}, "ops"),
+        ({Permission.DISCOVER: ["checkout"], Permission.POLICY: ["checkout"]}, "ops"),
     ],
 )
 async def test_a_mere_reader_does_not_learn_the_names_of_tokens(
-    rights: dict[Right, list[str]], author: str
+    rights: dict[Permission, list[str]], author: str
 ) -> None:
     paths = (
         "/services/checkout/history",
@@ -103,7 +103,9 @@ async def test_a_mere_reader_does_not_learn_the_names_of_tokens(
 async def test_a_failover_service_needs_its_right_in_a_preview_and_an_undo() -> None:
     failover = {"failover": ["secret"]}
     async with bed("ops") as at:
-        give_guest(at, {Right.DISCOVER: ["checkout"], Right.POLICY: ["checkout"]})
+        give_guest(
+            at, {Permission.DISCOVER: ["checkout"], Permission.POLICY: ["checkout"]}
+        )
         former = (await at.send("PUT", POLICY, failover)).json["position"]
         await at.send("DELETE", POLICY)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from registry.client import Refused
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.model import BreakerState
 from registry.state.catalog import limits
 from registry.state.catalog.commands import SetBreaker
@@ -175,7 +175,10 @@ async def test_the_longest_name_and_id_and_an_elected_leader_cross():
 
 async def test_a_name_that_is_barred_at_the_source_stays_out_of_reach(tmp_path):
     async with datacenters() as (sites, east, west):
-        mine = {Right.REGISTER: ["Shop", "db", "cafe", "till"], Right.DISCOVER: ["*"]}
+        mine = {
+            Permission.REGISTER: ["Shop", "db", "cafe", "till"],
+            Permission.DISCOVER: ["*"],
+        }
         permit(west, guest=mine)
         await west.add("shop", headers=by("ops"))
         await west.add("primary.db", 2, headers=by("ops"))
@@ -199,20 +202,20 @@ async def test_a_link_follows_its_rights_but_a_refusal_removes_nothing(tmp_path)
     async with datacenters() as (sites, east, west):
         await west.add("shop")
         await west.add("cafe", 2)
-        permit(west, guest={Right.DISCOVER: ["shop"]})
+        permit(west, guest={Permission.DISCOVER: ["shop"]})
         file = token_file(tmp_path, "guest")
         link = sites.link(east, "west", west, services=["s*", "cafe"], token_file=file)
         await link.round()
         assert list(copies(east)) == ["shop-1@west"]
         assert "may not discover cafe in west" in link.reconciler.problems()[0]
 
-        permit(west, guest={Right.DISCOVER: ["cafe", "salon"]})
+        permit(west, guest={Permission.DISCOVER: ["cafe", "salon"]})
         await link.round()
         assert list(copies(east)) == ["cafe-2@west"]
         (problem,) = link.reconciler.problems()
         assert "may not discover shop in west" in problem
 
-        for rights in ({"guest": {Right.REGISTER: ["x"]}}, {}):
+        for rights in ({"guest": {Permission.REGISTER: ["x"]}}, {}):
             permit(west, **rights)
             await link.round()
             assert (bool(link.source.error), len(copies(east))) == (True, 1)
@@ -228,7 +231,7 @@ async def test_a_revoked_service_is_a_problem_until_a_restart(tmp_path, process)
     async with datacenters() as (sites, east, west):
         await west.add("shop")
         await west.add("cafe", 2)
-        permit(west, guest={Right.DISCOVER: ["*"]})
+        permit(west, guest={Permission.DISCOVER: ["*"]})
         file = token_file(tmp_path, "guest")
         link, other, restarted = (
             sites.link(east, "west", west, token_file=file) for _ in range(3)
@@ -237,7 +240,7 @@ async def test_a_revoked_service_is_a_problem_until_a_restart(tmp_path, process)
         if process == "standby":
             await other.read()
 
-        permit(west, guest={Right.DISCOVER: ["cafe"]})
+        permit(west, guest={Permission.DISCOVER: ["cafe"]})
         if process != "new":
             await link.round()
         if process != "same":
@@ -258,7 +261,7 @@ async def test_a_service_that_ends_or_is_left_out_is_no_problem(tmp_path):
         await west.add("cafe", 2)
         await (await sites.link(east, "west", west).round()).stop()
         await west.request("DELETE", "/deregister/cafe-2")
-        permit(west, guest={Right.DISCOVER: ["cafe"]})
+        permit(west, guest={Permission.DISCOVER: ["cafe"]})
 
         file = token_file(tmp_path, "guest")
         link = sites.link(east, "west", west, services=["c*"], token_file=file)

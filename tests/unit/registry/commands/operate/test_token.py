@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from registry.commands.root import root
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.access.token_file import read_tokens
 from tests.support.api.tokens import grant_in
 from tests.support.command_line import run, unused_url
@@ -50,7 +50,7 @@ def test_a_file_that_windows_has_saved_can_be_changed(
     assert created.exit_code == 0, created.output
     grant = grant_in(read_tokens(file), created.output.strip())
     assert grant is not None
-    assert grant.services[Right.REGISTER] == ("a", "b*")
+    assert grant.services[Permission.REGISTER] == ("a", "b*")
     assert [one.name for one in read_tokens(file).grants] == ["shop", "Jürgen"]
     removed = CliRunner().invoke(root, ["token", "remove", str(file), "--name", "shop"])
     assert removed.exit_code == 0, removed.output

@@ -86,7 +86,7 @@ async def test_a_read_that_follows_a_cancelled_one_is_woken_and_nothing_stays_be
 async def test_reads_are_woken_once_when_the_leader_falls_silent():
     world = World()
     world.watch(ALL_SESSIONS)
-    world.watches.wake_when_cut_off()
+    world.watches.wake_when_partitioned()
     await asyncio.sleep(10)
     assert world.woken() == set()
 
@@ -103,7 +103,7 @@ async def test_reads_are_woken_once_when_the_leader_falls_silent():
 async def test_the_looks_at_the_leader_end_with_the_last_read():
     world = World()
     world.watch(ALL_SESSIONS)
-    world.watches.wake_when_cut_off()
+    world.watches.wake_when_partitioned()
     world.open("s")
 
     await asyncio.sleep(10)

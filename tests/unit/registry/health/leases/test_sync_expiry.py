@@ -24,7 +24,7 @@ def writer(world, client, *services):
         "vms",
         client=client,
         covers=services.__contains__,
-        rights=services,
+        permissions=services,
         deadline_s=world.clock.now_s() + 5.0,
     )
 
@@ -72,7 +72,7 @@ async def test_a_links_copies_end_by_their_age_however_often_it_restarts():
     async def report(**fields):
         link = SyncWriter(
             world.context, CAUGHT_UP, "@west", client="", covers=lambda _: True,
-            rights=(), deadline_s=world.clock.now_s() + 5.0,
+            permissions=(), deadline_s=world.clock.now_s() + 5.0,
         )  # fmt: skip
         return await link.report(
             SyncReport(kind="datacenter", ttl_seconds=60.0, **fields)

@@ -7,7 +7,7 @@ import pytest
 from registry.errors import LocalOnly, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access import token_file
 from registry.http.access.gate import LOCAL, Gate, demand, token_of
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.request import ConnectionPeer
 
 TOKEN, DIGEST = token_file.mint()
@@ -30,9 +30,9 @@ def test_without_tokens_only_this_machine_may_change_policies() -> None:
     gate = Gate()
 
     assert gate.is_open
-    demand(gate.admit(HERE, None), Right.POLICY, "shop", is_local=True)
+    demand(gate.admit(HERE, None), Permission.POLICY, "shop", is_local=True)
     with pytest.raises(LocalOnly):
-        demand(gate.admit(ELSEWHERE, None), Right.POLICY, "shop", is_local=True)
+        demand(gate.admit(ELSEWHERE, None), Permission.POLICY, "shop", is_local=True)
 
 
 def test_with_tokens_every_client_needs_one() -> None:
@@ -82,9 +82,9 @@ def test_an_error_names_the_missing_permission() -> None:
     grant = Gate(token_file.read(FILE)).admit(ELSEWHERE, f"Bearer {TOKEN}")
 
     with pytest.raises(NotPermitted, match=r'needs register = \["shop", "billing"\]'):
-        demand(grant, Right.REGISTER, "billing")
+        demand(grant, Permission.REGISTER, "billing")
     with pytest.raises(NotPermitted, match="needs admin = true"):
-        demand(grant, Right.ADMIN, "*")
+        demand(grant, Permission.ADMIN, "*")
 
 
 def basic(pair: str) -> str:

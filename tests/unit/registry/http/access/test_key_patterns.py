@@ -12,7 +12,7 @@ from registry.commands.root import root
 from registry.errors import NotPermitted
 from registry.http.access import token_file
 from registry.http.access.gate import demand
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import Grant, Permission
 from registry.support.wording.redaction import redact
 from tests.support.api.key_tokens import entry
 
@@ -48,19 +48,23 @@ def test_one_text_is_one_pattern_and_writing_includes_reading() -> None:
     longest = "k" * 1024 + "*"
     (grant,) = token_file.read(entry("a", read_keys="a/*", write_keys=[longest])).grants
 
-    assert grant.patterns(Right.READ_KEYS) == ("a/*", longest)
-    assert grant.patterns(Right.WRITE_KEYS) == (longest,)
+    assert grant.patterns(Permission.READ_KEYS) == ("a/*", longest)
+    assert grant.patterns(Permission.WRITE_KEYS) == (longest,)
 
 
 @pytest.mark.parametrize("key", [*ODD_KEYS, "a/", "a*b", "*", "a/{name}/b"])
 def test_the_line_in_a_refusal_permits_the_key(key: str) -> None:
     with pytest.raises(NotPermitted) as refusal:
-        demand(Grant("shop", {Right.WRITE_KEYS: ("own/*",)}), Right.WRITE_KEYS, key)
+        demand(
+            Grant("shop", {Permission.WRITE_KEYS: ("own/*",)}),
+            Permission.WRITE_KEYS,
+            key,
+        )
     line = refusal.value.detail.partition(" it needs ")[2].rpartition(" in the")[0]
     (grant,) = token_file.read(entry("shop") + line).grants
 
     assert line.isprintable()
-    demand(grant, Right.WRITE_KEYS, key, "own/a")
+    demand(grant, Permission.WRITE_KEYS, key, "own/a")
 
 
 @pytest.mark.parametrize(
@@ -93,7 +97,7 @@ def test_each_account_gets_its_own_keys_and_the_common_ones() -> None:
     )
     grant = issuer.admit(issuer.trusting(text), issuer.CLUSTER.token("shop/web"))
 
-    assert grant.patterns(Right.READ_KEYS) == (
+    assert grant.patterns(Permission.READ_KEYS) == (
         "config/application/*",
         "config/shop.web/*",
         "service/shop-pg/*",

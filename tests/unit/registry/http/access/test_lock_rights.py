@@ -8,7 +8,7 @@ from click.testing import CliRunner, Result
 from registry.commands.root import root
 from registry.http.access import accounts, token_file
 from registry.http.access.accounts import Account
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.key_tokens import entry
 from tests.support.api.tokens import grant_in
 
@@ -51,7 +51,7 @@ def test_an_account_gets_the_locks_of_its_names() -> None:
     grants = token_file.read(of_accounts("*/*", lock="{namespace}.{name}-*")).grants
     grant = accounts.joined("shop/web", Account("shop", "web"), grants)
 
-    assert grant.patterns(Right.LOCK) == ("shop.web-*",)
+    assert grant.patterns(Permission.LOCK) == ("shop.web-*",)
 
 
 def test_the_list_gets_a_column_only_once_a_token_has_locks(tmp_path: Path) -> None:

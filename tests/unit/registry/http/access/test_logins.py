@@ -14,7 +14,7 @@ from registry.errors import NotPermitted, UnknownToken
 from registry.http.access import logins, token_file
 from registry.http.access.accounts import Account, is_confined
 from registry.http.access.gate import demand
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Permission
 from registry.support.wording.redaction import redact
 
 OTHER = f'[[issuer]]\nname = "other"\nurl = "{URL}"\n'
@@ -69,9 +69,9 @@ def test_issuers_clock_may_be_a_little_ahead():
 def test_signature_is_checked_once_while_the_rights_follow_the_file():
     gate, token = trusting(), CLUSTER.token()
     with patch.object(jwt, "decode", wraps=jwt.decode) as decode:
-        assert admit(gate, token).services[Right.REGISTER] == ("web",)
+        assert admit(gate, token).services[Permission.REGISTER] == ("web",)
         gate.renew(token_file.read(SHOP.replace("{name}", "{namespace}.*")))
-        assert admit(gate, token).services[Right.REGISTER] == ("shop.*",)
+        assert admit(gate, token).services[Permission.REGISTER] == ("shop.*",)
     assert decode.call_count == 1
 
     gate.renew(token_file.read(SHOP + '[[issuer]]\naudience = "staging"'))
@@ -85,8 +85,8 @@ def test_entries_add_up_and_each_account_has_its_own_limit():
     gate = trusting(f"{SHOP}per_second = 0.5\n{more}per_second = 1\n{SHOP}")
     grants = [admit(gate, CLUSTER.token(f"shop/{n}")) for n in ("web", "web", "cart")]
 
-    assert grants[0].services[Right.REGISTER] == ("web", "www")
-    assert grants[2].services[Right.REGISTER] == ("cart",)
+    assert grants[0].services[Permission.REGISTER] == ("web", "www")
+    assert grants[2].services[Permission.REGISTER] == ("cart",)
     assert [grant.rate_limit.wait_s(0) for grant in grants] == [0, 1, 0]
 
 
@@ -98,7 +98,7 @@ def test_clusters_with_the_same_url_keep_their_own_rights():
 
     assert (ours.name, ours.is_admin) == ("shop/web", False)
     assert (theirs.name, theirs.is_admin) == ("other:shop/web", True)
-    assert not theirs.services[Right.REGISTER]
+    assert not theirs.services[Permission.REGISTER]
 
 
 def test_subject_matches_no_service_account():
@@ -112,9 +112,11 @@ def test_subject_matches_no_service_account():
 def test_readers_of_all_namespaces_may_neither_report_nor_back_up():
     readers = entry(ANYWHERE, 'discover = "*"')
     grant = admit(trusting(readers), CLUSTER.token())
-    assert [right for right in Right if grant.allows(right, EVERY)] == [Right.DISCOVER]
+    assert [right for right in Permission if grant.allows(right, EVERY)] == [
+        Permission.DISCOVER
+    ]
     for text in (SHOP, readers + 'report = "*"'):
-        assert admit(trusting(text), CLUSTER.token()).allows(Right.REPORT, "cart")
+        assert admit(trusting(text), CLUSTER.token()).allows(Permission.REPORT, "cart")
 
 
 def test_certificate_counts_if_the_token_is_for_a_proxy():
@@ -167,8 +169,8 @@ def test_no_confined_pattern_gives_a_service_to_two_namespaces():
     names = ("a", "b", "a-a", "a.b")
     accounts = [Account(*each) for each in product(names[:3], names)]
     for pattern, one, other in product(confined, accounts, accounts):
-        grant = Grant("", {Right.REGISTER: (one.fill_in(pattern),)})
-        if grant.allows(Right.REGISTER, other.fill_in(pattern)):
+        grant = Grant("", {Permission.REGISTER: (one.fill_in(pattern),)})
+        if grant.allows(Permission.REGISTER, other.fill_in(pattern)):
             assert one.namespace == other.namespace, pattern
 
 
@@ -188,12 +190,17 @@ def test_rsa_key_takes_other_algorithms_only_if_it_names_none():
 
 def test_refusal_does_not_advise_to_widen_a_shared_entry():
     with pytest.raises(NotPermitted, match=r'its own with register = \["orders"\]'):
-        demand(admit(trusting(), CLUSTER.token()), Right.REGISTER, "orders")
+        demand(admit(trusting(), CLUSTER.token()), Permission.REGISTER, "orders")
 
 
 @pytest.mark.parametrize("subject", [None, 7, ["system:serviceaccount:shop:web"]])
 def test_token_whose_subject_is_no_text_claims_no_right(subject):
-    claims_right, tokens = trusting().logins.claims_right, token_file.read(SHOP)
+    claims_permission, tokens = (
+        trusting().logins.claims_permission,
+        token_file.read(SHOP),
+    )
 
-    assert claims_right(CLUSTER.token(), tokens, Right.REGISTER)
-    assert not claims_right(CLUSTER.token(sub=subject), tokens, Right.REGISTER)
+    assert claims_permission(CLUSTER.token(), tokens, Permission.REGISTER)
+    assert not claims_permission(
+        CLUSTER.token(sub=subject), tokens, Permission.REGISTER
+    )

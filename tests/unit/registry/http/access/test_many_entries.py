@@ -11,7 +11,7 @@ import pytest
 from bench.launchers.issuer import CLUSTER, URL, Signer, admit, entry, trusting
 from registry.errors import UnknownToken
 from registry.http.access.accounts import ACCOUNT_PREFIX
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.examples import examples
 
 ISSUERS = "".join(
@@ -115,7 +115,7 @@ def test_rights_are_those_of_trying_each_pattern(seed):
         claims = {"sub": account} if field == "subject" else {}
         token = CLUSTER.token(account, padding=None, **claims)
         if expected:
-            assert admit(gate, token).services[Right.DISCOVER] == expected, account
+            assert admit(gate, token).services[Permission.DISCOVER] == expected, account
         else:
             with pytest.raises(UnknownToken, match="claim sub"):
                 admit(gate, token)

@@ -8,7 +8,7 @@ import pytest
 from bench.launchers.issuer import CLUSTER, URL, admit, trusting
 from registry.errors import UnknownToken
 from registry.http.access import token_file
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.support.wording.redaction import redact
 
 
@@ -50,7 +50,10 @@ def token(**claims):
 def test_a_person_gets_the_permissions_of_all_their_groups(claims, services):
     grant = admit(trusting(issuer() + TEAMS), token(**claims))
 
-    assert (grant.name, grant.patterns(Right.REGISTER)) == ("company~ann", services)
+    assert (grant.name, grant.patterns(Permission.REGISTER)) == (
+        "company~ann",
+        services,
+    )
 
 
 def test_two_tokens_of_a_person_share_a_rate_limit_but_no_groups():
@@ -59,7 +62,7 @@ def test_two_tokens_of_a_person_share_a_rate_limit_but_no_groups():
 
     assert first.rate_limit is second.rate_limit
     assert not admit(gate, token(groups="Team Shop, EU")).allows(
-        Right.REGISTER, "billing"
+        Permission.REGISTER, "billing"
     )
 
 

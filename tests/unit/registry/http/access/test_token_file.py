@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from registry.http.access import token_file
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Permission
 from tests.support.api.tokens import grant_in
 
 BILLING = """
@@ -52,27 +52,27 @@ def test_permissions_apply_to_the_listed_services() -> None:
     grant = grant_in(token_file.read(BILLING % digest), token)
     assert grant is not None
 
-    assert grant.allows(Right.REGISTER, "billing")
-    assert grant.allows(Right.REGISTER, "billing-eu")
-    assert not grant.allows(Right.REGISTER, "billings")
-    assert not grant.allows(Right.REGISTER, "shop")
-    assert not grant.allows(Right.REGISTER, EVERY)
-    assert grant.allows(Right.DISCOVER, "shop")
-    assert grant.allows(Right.DISCOVER, EVERY)
-    assert not grant.allows(Right.POLICY, "billing")
-    assert not grant.allows(Right.ADMIN, EVERY)
+    assert grant.allows(Permission.REGISTER, "billing")
+    assert grant.allows(Permission.REGISTER, "billing-eu")
+    assert not grant.allows(Permission.REGISTER, "billings")
+    assert not grant.allows(Permission.REGISTER, "shop")
+    assert not grant.allows(Permission.REGISTER, EVERY)
+    assert grant.allows(Permission.DISCOVER, "shop")
+    assert grant.allows(Permission.DISCOVER, EVERY)
+    assert not grant.allows(Permission.POLICY, "billing")
+    assert not grant.allows(Permission.ADMIN, EVERY)
 
 
 @pytest.mark.parametrize("name", ["pay:v2", "_internal", "a~b", "x" * 255])
 def test_every_service_name_can_be_listed(name: str) -> None:
     for pattern, others in ((name, False), (f"{name}*", True)):
-        text = token_file.entry("50%", {Right.REGISTER: [pattern]}, admin=False)
+        text = token_file.entry("50%", {Permission.REGISTER: [pattern]}, admin=False)
         token, digest = token_file.mint()
         grant = grant_in(token_file.read(text % digest), token)
         assert grant is not None
         assert grant.name == "50%"
-        assert grant.allows(Right.REGISTER, name)
-        assert grant.allows(Right.REGISTER, f"{name}-2") == others
+        assert grant.allows(Permission.REGISTER, name)
+        assert grant.allows(Permission.REGISTER, f"{name}-2") == others
 
 
 def test_discover_includes_report_unless_report_is_given() -> None:
@@ -83,15 +83,15 @@ def test_discover_includes_report_unless_report_is_given() -> None:
     assert free is not None
     assert bound is not None
 
-    assert free.allows(Right.REPORT, "shop")
-    assert not bound.allows(Right.REPORT, "shop")
+    assert free.allows(Permission.REPORT, "shop")
+    assert not bound.allows(Permission.REPORT, "shop")
 
 
 def test_administrators_may_do_everything() -> None:
     text = '[[token]]\nname = "ops"\ncertificate = "spiffe://x/ops"\nadmin = true'
     grant = token_file.read(text).by_certificate["spiffe://x/ops"]
 
-    assert all(grant.allows(right, "shop") for right in Right)
+    assert all(grant.allows(right, "shop") for right in Permission)
 
 
 @pytest.mark.parametrize(
@@ -152,8 +152,8 @@ def test_values_in_quotes_and_other_spellings_of_fields_are_clear() -> None:
     )
     grant = token_file.read(text).by_certificate["a"]
 
-    assert grant.services[Right.REGISTER] == ("b", "c")
-    assert grant.services[Right.DISCOVER] == ("*",)
+    assert grant.services[Permission.REGISTER] == ("b", "c")
+    assert grant.services[Permission.DISCOVER] == ("*",)
     assert not grant.is_admin
     assert grant.rate_limit is not None
     assert grant.rate_limit.per_second == 5
@@ -200,7 +200,7 @@ def test_all_mistakes_are_listed() -> None:
 
 def test_an_invalid_entry_is_not_written() -> None:
     with pytest.raises(ValueError, match="start of one"):
-        token_file.entry("a", {Right.REGISTER: ["*b"]}, admin=False)
+        token_file.entry("a", {Permission.REGISTER: ["*b"]}, admin=False)
 
 
 @pytest.mark.parametrize("first", ["DNS:ops.example.com", "ops.example.com"])

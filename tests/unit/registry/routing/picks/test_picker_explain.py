@@ -184,7 +184,7 @@ def _assert_right(picked: Picked, request: dict[str, object]) -> None:
         registration, breaker = instance.registration, instance.breaker
         assert instance.status is Status.HEALTHY
         assert breaker is None or breaker.state is not BreakerState.FORCED_OPEN
-        assert picked.is_panic or not instance.is_cut_off
+        assert picked.is_panic or not instance.is_ejected
         excluded = request["exclude"]
         assert isinstance(excluded, frozenset)
         assert registration.service_id not in excluded

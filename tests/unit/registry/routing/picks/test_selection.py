@@ -268,7 +268,7 @@ def test_random_selections_contain_only_allowed_instances(
 
     assert all(i.status is Status.HEALTHY for i in left)
     assert BreakerState.FORCED_OPEN not in states
-    assert is_panic == any(i.is_cut_off for i in left)
+    assert is_panic == any(i.is_ejected for i in left)
     can_be = [
         i
         for i in instances

@@ -24,7 +24,7 @@ from tests.support.random_commands import NAMES, RECORDS
 # xDS and DNS can take these for "web" or one of its tags.
 ODD_NAMES = ("web:80", "_web._tcp", "_web._blue")
 # The id of a machine's record follows from its rights, so they never change.
-RIGHTS = dict(zip(RECORDS, (("*",), ("web*",), ("db", "web")), strict=True))
+PERMISSIONS = dict(zip(RECORDS, (("*",), ("web*",), ("db", "web")), strict=True))
 OUTPUTS = ("", "503", "no space\n  left", "no report yet")
 
 
@@ -135,7 +135,7 @@ class VariedCommands(EveryCommand):
 
     def _record(self) -> commands.Register:
         record = super()._record()
-        return replace(record, tags=RIGHTS[record.service_id])
+        return replace(record, tags=PERMISSIONS[record.service_id])
 
     def _revive(self) -> AnyCommand:
         gone = [*self._machine.state.tombstones.gone.entries, self._id()]

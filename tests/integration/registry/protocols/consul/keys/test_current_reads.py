@@ -7,7 +7,7 @@ import pytest
 
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 from tests.support.api.tokens import bearer
@@ -33,7 +33,7 @@ async def put(api: Harness, key: str, value: bytes = b"1") -> None:
 
 
 def reading(*keys: str) -> token_file.Tokens:
-    entry = token_file.entry("reader", {Right.READ_KEYS: keys}, admin=False)
+    entry = token_file.entry("reader", {Permission.READ_KEYS: keys}, admin=False)
     return token_file.read(entry % DIGEST)
 
 

@@ -2,14 +2,14 @@
 
 import pytest
 
-from registry.http.context import CUT_OFF_WAIT_S
+from registry.http.context import PARTITIONED_WAIT_S
 from tests.support.api.consul import running_consul
 
 DEADLINE_S = 100.0
 
 
 @pytest.mark.parametrize(
-    ("silent_s", "wait_s"), [(99.0, DEADLINE_S), (101.0, CUT_OFF_WAIT_S)]
+    ("silent_s", "wait_s"), [(99.0, DEADLINE_S), (101.0, PARTITIONED_WAIT_S)]
 )
 async def test_read_waits_less_once_the_leader_was_silent_for_a_whole_deadline(
     silent_s: float, wait_s: float, monkeypatch: pytest.MonkeyPatch

@@ -5,7 +5,7 @@ import pytest
 
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 
@@ -55,7 +55,7 @@ async def test_a_path_with_an_empty_variable_changes_nothing(plain: bool) -> Non
 
 async def test_the_right_counts_for_the_key_that_is_read() -> None:
     token, digest = token_file.mint()
-    entry = token_file.entry("a", {Right.READ_KEYS: ["a/*"]}, admin=False)
+    entry = token_file.entry("a", {Permission.READ_KEYS: ["a/*"]}, admin=False)
     gate, header = Gate(), f"X-Consul-Token: {token}\r\n".encode()
     async with running_consul(gate=gate) as api:
         for key in ("a/b", "b"):

@@ -16,7 +16,7 @@ from registry.coordination.keys import old_values, trees, writes
 from registry.http import answers
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.fast.protocol import FastProtocol
 from registry.http.reading import large_bodies
 from registry.protocols.consul.keys import key_reads, long_lists, sessions, tree_reads
@@ -327,7 +327,8 @@ async def test_watchers_of_a_prefix_share_one_rendering(rendered: list[str]) -> 
 async def test_clients_with_other_rights_get_other_renderings() -> None:
     tokens = {pattern: token_file.mint() for pattern in ("t/*", "t/a/2", "t/b*")}
     entries = [
-        token_file.entry(f"c{n}", {Right.READ_KEYS: [pattern]}, admin=False) % digest
+        token_file.entry(f"c{n}", {Permission.READ_KEYS: [pattern]}, admin=False)
+        % digest
         for n, (pattern, (_, digest)) in enumerate(tokens.items())
     ]
     async with running_consul(gate=Gate(token_file.read("".join(entries)))) as api:

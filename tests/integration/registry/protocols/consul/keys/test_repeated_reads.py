@@ -7,7 +7,7 @@ import pytest
 from registry.errors import NoLeader
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.protocols.consul.keys.queries import Queries
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness
@@ -83,8 +83,10 @@ async def test_a_repetition_fails_with_its_one_barrier(
 
 async def test_a_repetition_needs_the_same_token() -> None:
     (good, digest), (other, other_digest) = token_file.mint(), token_file.mint()
-    text = token_file.entry("a", {Right.WRITE_KEYS: ["a/*"]}, admin=False, backup=True)
-    narrow = token_file.entry("b", {Right.READ_KEYS: ["b/*"]}, admin=False)
+    text = token_file.entry(
+        "a", {Permission.WRITE_KEYS: ["a/*"]}, admin=False, backup=True
+    )
+    narrow = token_file.entry("b", {Permission.READ_KEYS: ["b/*"]}, admin=False)
     gate = Gate(token_file.read(text % digest + narrow % other_digest))
     async with running_consul(gate=gate) as api:
         await api.request("PUT", TARGETS[0], raw=b"1", headers=bearer(good))

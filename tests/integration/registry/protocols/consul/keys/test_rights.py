@@ -19,7 +19,7 @@ from bench.launchers.releases import SCHEMAS
 from registry.errors import UnknownToken
 from registry.http.access import token_file
 from registry.http.access.gate import END_EARLY_S, Gate
-from registry.http.access.grants import STRANGER, Right
+from registry.http.access.grants import STRANGER, Permission
 from registry.http.request import ConnectionPeer
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
@@ -239,9 +239,9 @@ def test_a_certificate_has_rights_for_keys_but_hides_no_expired_token() -> None:
 
     def admit(name: str, token: str | None = None) -> Any:
         caller = ConnectionPeer("192.0.2.1", names=(name,))
-        return gate.admit_optional(caller, token, Right.READ_KEYS)
+        return gate.admit_optional(caller, token, Permission.READ_KEYS)
 
-    assert admit("db.invalid").allows(Right.WRITE_KEYS, "db/leader")
+    assert admit("db.invalid").allows(Permission.WRITE_KEYS, "db/leader")
     assert admit("proxy.invalid") is STRANGER
     with pytest.raises(UnknownToken, match="claim exp"):
         admit("proxy.invalid", f"Bearer {CLUSTER.token(exp=1)}")

@@ -10,7 +10,7 @@ from bench.fakes.consensus import FakeConsensus
 from registry.errors import DiskFailed, DiskLow, Overloaded, Removed
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.state.keys.machine import KeysListener
@@ -126,7 +126,9 @@ async def test_a_watcher_too_many_gets_500(plain: bool) -> None:
 
 async def test_a_token_beyond_its_rate_gets_500() -> None:
     token, digest = token_file.mint()
-    entry = token_file.entry("a", {Right.READ_KEYS: ["*"]}, admin=False, per_second=1)
+    entry = token_file.entry(
+        "a", {Permission.READ_KEYS: ["*"]}, admin=False, per_second=1
+    )
     async with running_consul(gate=Gate(token_file.read(entry % digest))) as api:
         while (answer := await send(api, "GET kv/a", token)).status == 404:
             pass

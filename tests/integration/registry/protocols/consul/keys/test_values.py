@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.state.keys.commands import decode
 from registry.state.keys.limits import MAX_VALUE_BYTES
 from tests.support.api.consul import running_consul
@@ -111,7 +111,7 @@ async def test_no_value_is_in_a_log_line_a_refusal_a_metric_or_an_error(
     (token, digest), (admin, admin_digest) = token_file.mint(), token_file.mint()
     entry = partial(token_file.entry, admin=False)
     tokens = token_file.read(
-        entry("client", {Right.WRITE_KEYS: ["a*"]}) % digest
+        entry("client", {Permission.WRITE_KEYS: ["a*"]}) % digest
         + entry("backup", {}, backup=True) % token_file.mint()[1]
         + entry("admin", {}, admin=True) % admin_digest
     )

@@ -4,7 +4,7 @@ from typing import Any
 
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from registry.state.catalog.commands import Separate, Separation
 from tests.integration.registry.protocols.consul.reading.reader import reader
 from tests.integration.registry.protocols.consul.writing.machines import (
@@ -243,7 +243,7 @@ async def test_a_token_cannot_undo_what_a_wider_token_did_to_a_machine() -> None
 
 
 async def test_a_reader_sees_a_node_only_with_services_that_it_may_discover() -> None:
-    rights = {Right.REGISTER: ["cafe"], Right.DISCOVER: ["cafe"]}
+    rights = {Permission.REGISTER: ["cafe"], Permission.DISCOVER: ["cafe"]}
     cafe = token_file.entry("guest", rights, admin=False) % TOKENS["guest"][1]
     others = (ENTRIES[name] % TOKENS[name][1] for name in ("shop", "ops"))
     async with consul_api(gate=Gate(token_file.read(cafe + "".join(others)))) as consul:

@@ -6,7 +6,7 @@ from structlog.testing import capture_logs
 from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Permission
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,
@@ -91,7 +91,7 @@ async def test_registrations_are_audited_and_reports_are_not() -> None:
 
 
 async def test_no_answer_names_a_service_that_the_token_may_not_discover() -> None:
-    rights = {Right.REGISTER: ["shop"], Right.DISCOVER: ["cafe"]}
+    rights = {Permission.REGISTER: ["shop"], Permission.DISCOVER: ["cafe"]}
     narrow = token_file.entry("shop", rights, admin=False) % TOKENS["shop"][1]
     gate = Gate(token_file.read(narrow + ENTRIES["ops"] % TOKENS["ops"][1]))
     check = {"Name": "more", "ServiceID": "b", **TTL}

@@ -87,7 +87,7 @@ def test_half_open_and_forced_open_breakers_cut_off(state: BreakerState) -> None
     log.set_breaker(key(1), state)
 
     assert hosts(log) == ["web-2"]
-    assert log.instance("i-1").is_cut_off
+    assert log.instance("i-1").is_ejected
 
 
 @pytest.mark.parametrize("state", [BreakerState.MONITOR, BreakerState.DISABLED, CLOSED])

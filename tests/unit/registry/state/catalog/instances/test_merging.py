@@ -92,7 +92,7 @@ def test_commands_about_an_instance_find_it_in_any_spelling() -> None:
         cause="by hand", at_ms=T0_MS,
     )  # fmt: skip
     assert log.apply(opened).code is Code.OK
-    assert log.instance("a").is_cut_off
+    assert log.instance("a").is_ejected
 
 
 @pytest.mark.parametrize(

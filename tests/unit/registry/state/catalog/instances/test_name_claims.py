@@ -18,7 +18,7 @@ from registry.state.catalog.instances.name_claims import (
     SPELLING,
     WHOLE,
     WITH_PORT,
-    rights_that_matter,
+    permissions_that_matter,
 )
 from registry.state.catalog.limits import LIMITS
 from registry.state.catalog.outcomes import Code
@@ -83,7 +83,7 @@ def test_the_later_service_is_barred_unless_its_token_covers_the_first(
     assert names.add(*first) == []
     for rights in ((first[0],), (f"{first[0][0]}*",)):
         described = InstanceDescription(second[0], "", 80, tags=tuple(second[1:]))
-        needed = rights_that_matter(("x", *rights), described)
+        needed = permissions_that_matter(("x", *rights), described)
         assert needed == rights
         assert names.add(*second, rights=needed) == []
     assert names.add(*second, rights=None) == []

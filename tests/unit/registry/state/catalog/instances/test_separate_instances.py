@@ -88,7 +88,7 @@ def test_drains_and_breakers_belong_to_the_address(log):
         log.register(service_id, is_separate=True)
     log.register("other", host="web-2")
     assert log.set_breaker(KEY, BreakerState.OPEN) is Code.OK
-    assert all(log.catalog.instance(each).is_cut_off for each in "ab")
+    assert all(log.catalog.instance(each).is_ejected for each in "ab")
     log.deregister("b")
     assert ids(log.catalog.service("web").listed) == ["other"]
 

@@ -8,15 +8,15 @@ import click
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note
 from registry.config.parsers import items
-from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Permission
 from registry.support.names.prefix_patterns import prefix_of
 from registry.support.parsing.text_files import toml_texts
 
 # The field of each option, with the value that removes the permission.
 CLEARED: dict[str, object] = {
     **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
-    Right.BACKUP: False,
-    Right.ADMIN: False,
+    Permission.BACKUP: False,
+    Permission.ADMIN: False,
     "per_second": 0,
 }
 _OPTIONS = (
@@ -73,7 +73,7 @@ _OPTIONS = (
 )
 
 
-def rights_options[F: Callable[..., object]](command: F) -> F:
+def permissions_options[F: Callable[..., object]](command: F) -> F:
     """Add an option for each field of ``CLEARED``."""
     for option in reversed(_OPTIONS):
         command = option(command)
@@ -90,7 +90,9 @@ class RefusesExpandedStars(click.Command):
         if ctx.resilient_parsing:
             return extra
         file = Path(ctx.params["tokens_file"] or "").name
-        if file and any(file in ctx.params[right] for right in (*PER_NAME, *PER_KEY)):
+        if file and any(
+            file in ctx.params[permission] for permission in (*PER_NAME, *PER_KEY)
+        ):
             extra = [*extra, file]
         if extra:
             raise WrongSetting(
@@ -100,24 +102,26 @@ class RefusesExpandedStars(click.Command):
         return []
 
 
-def require_a_right() -> None:
+def require_a_permission() -> None:
     """Raise WrongSetting if the command line names no permission."""
-    if not any(click.get_current_context().params[right] for right in Right):
+    if not any(
+        click.get_current_context().params[permission] for permission in Permission
+    ):
         raise WrongSetting(
             "the token needs a right: --register, --discover, … or --admin"
         )
 
 
-def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Right, Sequence[str]]:
+def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Permission, Sequence[str]]:
     """Return the patterns that the options give for each permission."""
-    names = {right: items(",".join(given[right])) for right in PER_NAME}
+    names = {permission: items(",".join(given[permission])) for permission in PER_NAME}
     # Do not split keys at commas, as a key may contain one: Spring's config/shop,prod/.
-    return {**names, **{right: given[right] for right in PER_KEY}}
+    return {**names, **{permission: given[permission] for permission in PER_KEY}}
 
 
 def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
     """Warn of key patterns without a star, which are often meant as folders."""
-    keys = dict.fromkeys(key for right in PER_KEY for key in given[right])
+    keys = dict.fromkeys(key for permission in PER_KEY for key in given[permission])
     for key in keys:
         if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in keys:
             note(

@@ -9,7 +9,7 @@ from registry.diagnosis.client_troubles import (
 )
 from registry.errors import KeysMissing, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access.gate import demand, demand_tree
-from registry.http.access.grants import EVERY, Right, home_of
+from registry.http.access.grants import EVERY, Permission, home_of
 from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
@@ -23,7 +23,7 @@ from registry.wire.explanations import TroubleCode
 # Why a client gets no keys. The npm client shows only texts below 80 characters.
 NO_TOKEN = "No token was sent, and keys and sessions need one."
 UNKNOWN_TOKEN = "The token is unknown or not valid, so it gets no keys or sessions."
-NO_RIGHTS = "The token has no rights for keys: it needs read_keys or write_keys."
+NO_PERMISSIONS = "The token has no rights for keys: it needs read_keys or write_keys."
 
 
 def client_name(request: Request) -> str:
@@ -32,10 +32,10 @@ def client_name(request: Request) -> str:
     return "" if grant is None or grant.is_admin else grant.name
 
 
-def patterns(request: Request, right: Right) -> tuple[str, ...]:
+def patterns(request: Request, permission: Permission) -> tuple[str, ...]:
     """Return the keys and prefixes for which the client has a permission."""
     grant = judged_grant(request)
-    return (EVERY,) if grant is None else grant.patterns(right)
+    return (EVERY,) if grant is None else grant.patterns(permission)
 
 
 def is_hidden(request: Request, prefix: str) -> bool:
@@ -43,7 +43,7 @@ def is_hidden(request: Request, prefix: str) -> bool:
 
     Then not even the index may depend on the tree, or it would reveal which keys exist.
     """
-    readable = patterns(request, Right.READ_KEYS)
+    readable = patterns(request, Permission.READ_KEYS)
     is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)
     return not is_partly_readable and not matches_tree(readable, prefix)
 
@@ -51,14 +51,14 @@ def is_hidden(request: Request, prefix: str) -> bool:
 def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:
     """Return a test for the keys that the client may read, or None if it reads all."""
     grant = judged_grant(request)
-    if grant is None or grant.allows_tree(Right.READ_KEYS, prefix):
+    if grant is None or grant.allows_tree(Permission.READ_KEYS, prefix):
         return None
-    return lambda key: grant.allows(Right.READ_KEYS, key)
+    return lambda key: grant.allows(Permission.READ_KEYS, key)
 
 
 def permit_sessions(request: Request) -> None:
     """Raise NotPermitted unless the client may write some key."""
-    if not patterns(request, Right.WRITE_KEYS):
+    if not patterns(request, Permission.WRITE_KEYS):
         raise NotPermitted(
             f"the client {client_name(request)!r} needs write_keys"
             f" {home_of(judged_grant(request))}, as sessions are for locking keys"
@@ -70,9 +70,11 @@ def permit_operation(request: Request, context: Context, operation: Operation) -
     grant, verb, key = judged_grant(request), operation.verb, operation.key
     if verb in ON_TREES:
         if verb is not Verb.GET_TREE:
-            demand_tree(grant, Right.WRITE_KEYS, key)
+            demand_tree(grant, Permission.WRITE_KEYS, key)
         return
-    demand(grant, Right.WRITE_KEYS if verb in WRITING else Right.READ_KEYS, key)
+    demand(
+        grant, Permission.WRITE_KEYS if verb in WRITING else Permission.READ_KEYS, key
+    )
     tokens = context.gate.tokens
     if verb in STORING and tokens is not None and not tokens.has_backup_entry:
         _note(request, context, KEYS_NEED_BACKUP)
@@ -92,7 +94,9 @@ def why_stranger(request: Request, context: Context) -> str:
         return NO_TOKEN
     except UnknownToken, KeysMissing:
         return UNKNOWN_TOKEN
-    return "" if grant is None or grant.patterns(Right.READ_KEYS) else NO_RIGHTS
+    return (
+        "" if grant is None or grant.patterns(Permission.READ_KEYS) else NO_PERMISSIONS
+    )
 
 
 def note_unknown_token(request: Request, context: Context) -> None:

@@ -88,7 +88,7 @@ def _is_elsewhere(writer: Writer, check_id: str) -> bool:
     owners = map(writer.catalog.registration, some)
     return any(
         owner.is_machine
-        and is_within(owner, writer.rights.services())
+        and is_within(owner, writer.permissions.services())
         and not nodes.describing(writer.client.machine, (owner,))
         for owner in filter(None, owners)
     )
@@ -125,7 +125,7 @@ async def _look_up(
     writer: Writer, find: Callable[[], IdLookup], *, must_be_recent: bool = False
 ) -> IdLookup:
     """Find a registration that the client may change."""
-    writer.rights.permit_any()
+    writer.permissions.permit_any()
     found = find()
     if must_be_recent or not found.is_certain:
         await writer.catch_up()
@@ -136,7 +136,7 @@ async def _look_up(
 def _why_not(writer: Writer, found: IdLookup) -> str:
     if found.is_ambiguous:
         return _AMBIGUOUS
-    narrow = "" if writer.rights.covers_all() else _NARROW
+    narrow = "" if writer.permissions.covers_all() else _NARROW
     if writer.client.has_own_agent:
         return _OWN_AGENT.format(machine=writer.client.machine) + narrow
     return narrow
@@ -148,19 +148,19 @@ def _records(writer: Writer) -> list[Registration]:
     return [
         each.registration
         for each in found
-        if nodes.overlaps(each.registration, writer.rights.services())
+        if nodes.overlaps(each.registration, writer.permissions.services())
     ]
 
 
 def records_of_others(writer: Writer) -> list[Registration]:
     """Return the records of the machine that the client may not change."""
-    services = writer.rights.services()
+    services = writer.permissions.services()
     return [record for record in _records(writer) if not is_within(record, services)]
 
 
 def own_record(writer: Writer) -> Registration | None:
     """Return the machine's record for exactly this client's permissions."""
-    own_id = record_id(writer.client.machine, writer.rights.services())
+    own_id = record_id(writer.client.machine, writer.permissions.services())
     return writer.catalog.registration(own_id)
 
 
@@ -168,7 +168,7 @@ def known_record(writer: Writer) -> Registration | None:
     """Return the node's record: the client's own, or one with wider permissions."""
     if (own := own_record(writer)) is not None:
         return own
-    services = writer.rights.services()
+    services = writer.permissions.services()
     wider = (
         record
         for record in _records(writer)
@@ -189,7 +189,7 @@ def record_with(writer: Writer, check_id: str) -> Registration | None:
         for record in _records(writer)
         if has_check(record, check_id)
         and nodes.describing(writer.client.machine, (record,))
-        and is_within(record, writer.rights.services())
+        and is_within(record, writer.permissions.services())
     ]
     if not found:
         return None

@@ -25,7 +25,7 @@ TROUBLE_RATIO = 0.10
 EXCUSED_FOR_S = 60.0
 
 
-class CutOffWatch:
+class EjectionWatch:
     """Tracks a canary's ejections. Call ``is_to_blame`` with every poll's result."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class CutOffWatch:
         """True if the canary stays unlisted while the others do as well as before."""
         others = [one for one in traffic.versions if one is not own]
         calls, errors = sum(v.calls for v in others), sum(v.errors for v in others)
-        if self._before is None or not cut_off_by(traffic, own):
+        if self._before is None or not unlisted_by(traffic, own):
             self._before = now_s, calls, errors
             return False
         before_s, calls_before, errors_before = self._before
@@ -57,7 +57,7 @@ class CutOffWatch:
         return now_s - before_s >= grace_s and not own.on_trial
 
 
-def cut_off_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
+def unlisted_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Name what has unlisted all instances of a version.
 
     Empty if some are listed, if the cause is unknown, or during a failover.
