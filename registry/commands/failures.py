@@ -1,12 +1,12 @@
 """How a command ends: exit codes, and one short line instead of a traceback.
 
 0  done
-1  CommandFailed: the registry refused, or it is not well
+1  CommandFailed: the registry refused the request, or has a problem
 2  WrongSetting: wrong usage or a wrong configuration
 3  Unavailable: no replica could answer now; a later try may work
 
-With ``--output json`` stderr gets a JSON document instead of the line: the replica's
-own problem document where there is one.
+With ``--output json``, stderr gets a JSON document instead of the line. If a replica
+sent a problem document, that document is printed.
 """
 
 import re
@@ -56,7 +56,7 @@ def silence_of(reasons: Iterable[object]) -> Silence:
 
 
 def code_of_try(tried: Mapping[str, object]) -> object:
-    """Return the error code in an item of ``tried``; None if the replica sent none."""
+    """Return the error code of one failed try, or None if the replica sent no code."""
     problem = tried.get("problem")
     return problem.get("code") if isinstance(problem, dict) else None
 
@@ -79,12 +79,12 @@ class CommandFailed(click.ClickException):
 
     @property
     def status(self) -> int:
-        """The HTTP status of the refusal; 0 if this error is not a refusal."""
+        """The HTTP status of the replica's error response, or 0 if there was none."""
         status = self.problem.get("status")
         return status if isinstance(status, int) else 0
 
     def has_code(self, code: str) -> bool:
-        """True if the refusal, or the response of any tried replica, has this code."""
+        """True if this error, or any tried replica's response, has this code."""
         tried = self.problem.get("tried")
         codes = map(code_of_try, tried) if isinstance(tried, list) else ()
         return self.problem.get("code") == code or code in codes

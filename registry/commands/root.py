@@ -176,7 +176,7 @@ class _Commands(click.Group):
     def shell_complete(
         self, ctx: click.Context, incomplete: str
     ) -> list[CompletionItem[str]]:
-        """Suggest names without help texts, which would need all commands imported."""
+        """Suggest command names without help texts, to avoid importing all commands."""
         from click.shell_completion import CompletionItem
 
         names = [

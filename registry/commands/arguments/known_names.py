@@ -38,12 +38,13 @@ from registry.wire.traffic import ServiceTraffic
 
 # The maximum number of suggestions.
 MAX_SHOWN = 100
-# If no service was typed, suggest instances only in a registry up to this size. We must
-# fetch them all, because the API cannot search ids and addresses by prefix.
+# If no service was typed, suggest instances only if the registry has at most this many
+# services and instances. We must fetch them all, because the API cannot search ids and
+# addresses by prefix.
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
-# Sorts after every other character.
+# The last Unicode character, which sorts after every other character.
 LAST = "\U0010ffff"
 
 
@@ -61,7 +62,7 @@ def down_names(context: Context, param: Parameter, incomplete: str) -> list[str]
 
 
 def dismissable_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest ``down_names``, and services that have lost instances."""
+    """Suggest what ``down_names`` does, plus services that have lost instances."""
     found = _ask_or_none(context, path_of("states", limit=MAX_OUTAGES), HealthList)
     states = found.services if found else ()
     names = {*down_names(context, param, incomplete)}
@@ -143,7 +144,7 @@ def machine_names(context: Context, param: Parameter, incomplete: str) -> list[s
 
 
 def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest locks and elections that are held or delayed."""
+    """Suggest locks and elections that are held, or in their lock delay."""
     # The route requires ``after`` to be a valid name. Without its last character, the
     # typed text sorts before every name that begins with that text.
     path = path_of("locks", after=incomplete[:-1] or None)
@@ -151,13 +152,13 @@ def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]
 
 
 def plain_lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest ``lock_names`` without the elections."""
+    """Suggest the same names as ``lock_names``, except for the elections."""
     names = lock_names(context, param, incomplete)
     return [name for name in names if not elected_service(name)]
 
 
 def key_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest the keys and folders of one level."""
+    """Suggest the keys and folders in the typed folder, without recursing."""
     page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
     names = [one.name for one in page.folders] + [one.name for one in page.keys]
     # A shell would treat a single suggestion as complete, so add the folder's contents.
@@ -211,7 +212,8 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
 def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
     """Ask all replicas at once to save time, and return the first response."""
     typed = _typed(context)
-    # A group such as `policy NAME` has no --url option, so read the variable here.
+    # A group such as `policy NAME` has no --url option, so read the environment
+    # variable here.
     given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
     with context.scope(), login_files.in_use(typed):
         allow_login(True)
@@ -219,7 +221,10 @@ def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
 
 
 def _typed(context: Context) -> dict[str, object]:
-    """Return the typed parameters, including those of a group such as `breakers`."""
+    """Return the parameters that the user typed.
+
+    This includes the parameters of a command group such as `breakers`.
+    """
     elsewhere = (ParameterSource.DEFAULT, ParameterSource.ENVIRONMENT)
     own = {
         name: value

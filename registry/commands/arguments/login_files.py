@@ -13,7 +13,7 @@ from registry.commands.failures import WrongSetting
 
 TOKEN_OPTION, CA_OPTION = "--token-file", "--ca-file"
 # The parameter names of the two options. They have a prefix because `registry import`
-# has its own ``ca_file``, for the source.
+# has its own ``ca_file`` parameter, for the registry that it imports from.
 TOKEN, CA = "cluster_token_file", "cluster_ca_file"
 _OPTIONS = {
     TOKEN: (TOKEN_OPTION, credentials.FILE_SETTING, "The file with your token."),
@@ -28,9 +28,9 @@ def add_options[F: Callable[..., object]](command: F, *, has_ca_option: bool) ->
         command = click.option(
             option,
             name,
-            # Click only completes the file name; ``_check`` validates it. Unlike
-            # Click's errors, ours can be JSON, and never print a token that was passed
-            # by mistake.
+            # Click only completes the file name, and ``_check`` validates it. Unlike
+            # Click's errors, our errors can be JSON, and they never print a token that
+            # was passed in place of a file name.
             type=click.Path(readable=False),
             metavar="FILE",
             help=f"{text} [{variable}]",
@@ -92,6 +92,6 @@ def _typed_options() -> Iterator[str]:
         yield from ("--url", url)
     for option, variable, _ in _OPTIONS.values():
         if file := credentials.file_name(file_options.given(variable)):
-            # Show a placeholder for a shell's <(...), as that pipe cannot be read
-            # again.
+            # Show a placeholder for a shell's process substitution, <(...), as that
+            # pipe cannot be read again.
             yield from (option, "FILE" if Path(file).match("/*/fd/*") else file)

@@ -59,7 +59,8 @@ NOUNS = {
     "setting": "config",
     "svc": "services",
 }
-# Each row lists synonyms. A group of commands has at most a few words of each row.
+# Each row lists verbs that mean the same. A command group uses only a few verbs of a
+# row, and the other verbs are corrected to one of those.
 SYNONYMS = (
     ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
     ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
@@ -139,7 +140,7 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
     if isinstance(command, click.Group):
         return _within_group(command, first, rest)
     verb = rest[0] if rest else ""
-    # A command follows, as in `services register shop …`.
+    # Another command's name follows `services`, as in `services register shop …`.
     if first == "services" and len(rest) > 1:
         other = OTHER_WORDS.get(verb, verb)
         if other in root.commands:
@@ -253,7 +254,7 @@ def _with_known_options(line: _Line) -> tuple[str, ...] | None:
 
 
 def _begins_with_name(command: click.Command, arguments: Sequence[str]) -> bool:
-    """True for `token remove shop`, where click takes the name for a file."""
+    """True for a line like `token remove shop`, where click reads a name as a file."""
     if not arguments or any(word.startswith("--name") for word in arguments):
         return False
     first = arguments[0]

@@ -104,7 +104,10 @@ class WholeSeconds(_InSeconds, click.IntRange):
 
 
 def for_option[F: Callable[..., object]](until: str) -> Callable[[F], F]:
-    """Make the ``--for`` option. ``until`` says when the change ends without it."""
+    """Make the ``--for`` option, which sets a time limit for a change.
+
+    ``until`` is for the help text. It says when the change ends if --for is not given.
+    """
     text = f"End it after this time, such as 90 or 5m. Default: until {until}."
     return click.option(
         "--for", "--seconds", "seconds", type=WholeSeconds(min=1), help=text

@@ -48,15 +48,16 @@ from registry.wire.cluster import Cluster, Member, ReadReplica
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
-# A replica that hangs must not hold up the command for long.
+# The timeout for each replica. It is short, so that a replica that hangs does not hold
+# up the command for long.
 EACH_TIMEOUT_S = 3.0
-# Behind a load balancer, how many requests we send to reach one particular member.
+# Behind a load balancer, the most requests that we send to reach one given member.
 MAX_BALANCED_TRIES = 30
 NODE_HEADER = "X-Registry-Node"
 NO_REGISTRY = "it is not a service registry"
 NO_ADDRESS = "its address is not known"
-# A response to `GET /cluster` must have these fields. Without them, the doctor would
-# misjudge the replica.
+# A response to `GET /cluster` must have these fields. Without them, `registry doctor`
+# would misjudge the replica.
 JUDGED_FIELDS = ("node_id", "role", "term", "index", "leader")
 
 
@@ -73,7 +74,7 @@ class Place(NamedTuple):
     ip_address: str = ""
     # True if only ``ip_address`` has worked, so later requests skip the host name.
     is_name_outdated: bool = False
-    # Where to ask if this place fails.
+    # The addresses to try if the addresses above fail.
     fallback: Place | None = None
 
 
@@ -84,7 +85,7 @@ def _place_of(member: Member) -> Place:
 
 
 def connection_to(member: Member) -> bool | str:
-    """Return True, False, or "silent" if a connected member sends nothing."""
+    """Return whether a member is connected, or "silent" if it is but sends nothing."""
     return member.connected and (is_heard(True, member.contact_age_ms) or "silent")
 
 
@@ -98,9 +99,11 @@ class Replica:
     status: Cluster | None
     # Why there is no status.
     reason: str = ""
-    # If the replica runs but refuses us: the setting that would let us in.
+    # If the replica runs but refuses our request: the name of the setting that the user
+    # must set to get access.
     missing_setting: str = ""
-    # How far its clock is ahead of ours, and the error of that measurement.
+    # How far the replica's clock is ahead of ours, and the margin of error of that
+    # measurement.
     clock_ahead_s: float = 0.0
     clock_error_s: float = 0.0
     # The IP address at which the replica responded, if connecting by URL failed.
@@ -145,7 +148,7 @@ class ClusterState:
 
     @property
     def leader(self) -> str | None:
-        """The newest leader that any replica is in contact with, or None."""
+        """The newest leader, by Raft term, that any replica is in contact with."""
         heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
@@ -228,7 +231,7 @@ def cluster_state(
 def _ask_readers(
     asked: list[Replica], urls: list[str], timeout_s: float = EACH_TIMEOUT_S
 ) -> tuple[Replica, ...]:
-    """Query the read replicas that are in ``asked`` or connected to a replica in it.
+    """Query the read replicas that ``asked`` contains, or lists as connected.
 
     Read replicas may all advertise the same load balancer. So try the IP address that a
     member sees first, then the advertised URL, and last a URL at which some read
@@ -377,7 +380,7 @@ def ask_each(
 def metrics_of(
     places: Mapping[str, Place], names: Iterable[str], token: Authorization
 ) -> tuple[dict[str, dict[str, float]], dict[str, str]]:
-    """Like `ask_each`, for these metrics, each summed over its labels."""
+    """Like `ask_each`, but fetch the named metrics, each summed over its labels."""
 
     def read(content: bytes) -> dict[str, float] | str:
         if b"registry_" not in content:  # Every replica has metrics with this prefix.
@@ -584,7 +587,7 @@ def _get_from(
     token: Authorization,
     timeout_s: float = EACH_TIMEOUT_S,
 ) -> _Response:
-    """GET a path, and retry while a load balancer routes us to a different replica.
+    """GET a path, and retry while a load balancer routes us to the wrong replica.
 
     All tries share one timeout. Returns the last response. Raises one of FAILURES.
     """

@@ -77,13 +77,13 @@ class JsonAnswer:
         return [str(text) for text in found] if isinstance(found, list) else []
 
     def document(self) -> dict[str, object]:
-        """Return the problem document of a refusal, or make one."""
+        """Return the problem document of an error response. Make one if it has none."""
         if isinstance(self.body, dict):
             return self.body
         return {"status": self.status, "detail": self.problem()}
 
     def problem(self) -> str:
-        """Describe a refusal in one line."""
+        """Describe an error response in one line."""
         refusal = self.refusal
         code, detail = refusal.code, refusal.detail or refusal.title
         if code == TokenRequired.code:
@@ -102,10 +102,10 @@ def read_as[T](document: object, kind: type[T]) -> T:
 
 
 def as_sent(value: object, sent: object) -> object:
-    """Convert ``value`` to JSON, and add the unknown fields of ``sent`` back.
+    """Convert ``value`` to JSON, and restore the fields that parsing dropped.
 
-    ``value`` was parsed from the JSON ``sent``, which may have fields that our types
-    lack. Lists of services in ``value`` may have been filtered since.
+    ``sent`` is the JSON from which ``value`` was parsed. It may have fields that our
+    types lack. Lists of services in ``value`` may have been filtered since the parsing.
     """
     return _merged(msgspec.to_builtins(value), sent)
 

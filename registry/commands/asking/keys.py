@@ -1,8 +1,9 @@
 """Reads and writes keys for the command line, through Consul's routes.
 
 Every function raises CommandFailed if the token lacks the permission, and Unavailable
-if no replica can answer. Neither looks like an absent key. Every write names the index
-that it replaces, so a repeated or late request cannot overwrite a newer value.
+if no replica can answer. Neither case is reported as an absent key. Every write is a
+compare-and-set on the key's index, so a repeated or late request cannot overwrite a
+newer value.
 """
 
 import json
@@ -24,7 +25,8 @@ from registry.wire.keys import Keys
 
 # The largest response to read: the whole key-value store, as base64 in JSON.
 MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
-# How many times a write without an index is tried when other clients write first.
+# The most tries of a write for which the caller gave no index. Such a write is tried
+# again if another client changes the key between our read and our write.
 MAX_TRIES = 20
 _STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
 
@@ -55,7 +57,7 @@ class StoredKey:
 
 
 def read_key(urls: list[str], key: str) -> StoredKey | None:
-    """Return None if the key does not exist."""
+    """Read one key. Return None if the key does not exist."""
     return next(keys_in(ask_key(urls, "GET", key)), None)
 
 
@@ -84,10 +86,11 @@ def write_key(
     urls: list[str], key: str, value: bytes | None,
     *, flags: int | None = 0, index: int | None = None, force: bool = False,
 ) -> bool:  # fmt: skip
-    """Set a key, or delete it with None. False if it is no longer at ``index``.
+    """Set a key, or delete it if ``value`` is None.
 
-    Without an index, the key is read first. Then ``flags=None`` keeps its flags, and a
-    locked key needs ``force``.
+    Returns False if the key's index is no longer ``index``. Without ``index``, the key
+    is read first. In that case, ``flags=None`` keeps the key's flags, and a locked key
+    is changed only with ``force``.
     """
     method = "DELETE" if value is None else "PUT"
     for _ in range(MAX_TRIES):
@@ -98,7 +101,8 @@ def write_key(
         answer = ask_key(urls, method, key, value, cas=old.index, flags=new.flags)
         if answer.field("result") is True:
             return True
-        # Only a write needs this check: a retried deletion returns true anyway.
+        # A retried write fails if its first try has worked, so compare the stored
+        # value. A retried deletion needs no such check, as it returns true anyway.
         may_have_worked = answer.repeated and value is not None
         if may_have_worked and new.has_content_of(read_key(urls, key)):
             return True

@@ -1,7 +1,7 @@
-"""Derives the codes of `GET /cluster` for 0.4.0 and earlier, which send only text.
+"""Derives the status codes of `GET /cluster` from the texts of older replicas.
 
-The phrases below come from those releases, so they never change. Only the codes that
-the doctor's findings depend on are derived.
+Releases up to 0.4.0 send only text. The phrases below come from those releases, so they
+never change. Only the codes that `registry doctor` needs are derived.
 """
 
 import re
@@ -42,7 +42,7 @@ def _add_trouble_codes(member: Member) -> None:
             if why.startswith("it has expired"):
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
-    # Skip the address, as a host such as hockey:8101 would match "key". The message
-    # from a trial connection has no address.
+    # Skip the address at the start of the text, as a host such as hockey:8101 would
+    # match "key". The message about a test connection starts with no address.
     if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

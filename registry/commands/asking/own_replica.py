@@ -78,8 +78,8 @@ def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
         # The CA file is missing or empty if a public CA signed the certificate.
         with suppress(OSError):
             context.load_verify_locations(file)
-    # Present a client certificate only if there are no tokens. With tokens it is not
-    # needed, and a rejected certificate would fail the connection.
+    # Present a client certificate only if the replica uses no tokens. With tokens, the
+    # certificate is not needed, and the connection would fail if it were rejected.
     if own.tls.client_ca_file and not own.auth.tokens_file:
         with suppress(OSError):
             context.load_cert_chain(own.tls.cert_file, own.tls.key_file, password="")

@@ -69,14 +69,14 @@ from registry.wire.login import LoginOptions
 
 AGENT = "registry-cli"
 ELSEWHERE = f"name others with --url or {URL_SETTING}"
-# HTTP statuses after which the next replica is tried: this one, or a proxy in front of
-# it, is unavailable.
+# HTTP statuses after which the next replica is tried. They mean that the replica, or a
+# proxy in front of it, is unavailable.
 UNAVAILABLE = (502, 503, 504)
 TOKEN_WITHHELD = (
     "it needs a token, but ours is sent by https only, because another address is https"
 )
-# After a 429 response, pause and retry: a token's rate limit may be low, and some
-# commands need several requests.
+# After a 429 response, pause for PAUSE_S and retry, at most MAX_PAUSES times. A token's
+# rate limit may be low, and some commands need several requests.
 PAUSE_S = 1.0
 MAX_PAUSES = 3
 # If a replica has had no contact with a leader for this long, its data counts as stale,
@@ -84,7 +84,8 @@ MAX_PAUSES = 3
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
-# The timeout for those other replicas, once we have a stale response to fall back on.
+# Once we have a stale response to fall back on, the timeout for asking each remaining
+# replica for a fresher one.
 BETTER_ANSWER_S = 3.0
 # The timeout of the quick `GET /cluster` that checks whether a replica has a leader.
 LOOK_S = 1.0
@@ -164,8 +165,9 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
             f"the cluster has no leader: {error.message}", error.problem
         )
         return explained.with_hint(f"try: {login_files.command_line('doctor')}")
-    # The client library's errors do not say how a command gets its token.
-    # This also matches the token option for a sync's source.
+    # The client library's errors do not say how to give a token to a command, so add a
+    # hint unless the message already names a token option. The text below also matches
+    # the token option for a sync's source.
     is_explained = "-token-file" in error.message
     if f"({TokenRequired.code})" not in error.message:
         return error
@@ -228,9 +230,10 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
 def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
-    Include the member addresses that the replicas have reported. If any address uses
-    https, the token is sent over plain http only to addresses that already got it with
-    the command's first request. Empty addresses are unknown ones, and are ignored.
+    ``urls`` must include the member addresses that the replicas have reported. If any
+    address uses https, the token is sent over plain http only to addresses that already
+    got it with the command's first request. An empty string stands for an unknown
+    address, and is ignored.
     """
     memory, known = _command_memory(), [url for url in urls if url]
     try:
@@ -253,7 +256,7 @@ def allow_login(is_allowed: bool) -> None:
 def _use_login(urls: list[str]) -> bool:
     """Use the login that was saved for these addresses. False if there is none.
 
-    Raises CommandFailed if it has expired.
+    Raises CommandFailed if the login has expired.
     """
     # Imported here, as a command with a token does not need it.
     from registry.commands.login import saved
@@ -284,7 +287,7 @@ def _login_options(url: str) -> LoginOptions:
         raise ConnectionError(answer.problem())
     try:
         return answer.read(LoginOptions)
-    except Unavailable:  # It is an older replica, or another program.
+    except Unavailable:  # The server is an older replica, or another program.
         return LoginOptions("unknown", [])
 
 
@@ -310,9 +313,10 @@ def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
 
 
 def _probe_all(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
-    """Get ``GET /cluster`` from each of ``asked``, or a short reason for its failure.
+    """Send ``GET /cluster`` to each URL in ``asked``.
 
-    ``urls`` is the user's full list, which decides which replicas get the token.
+    Returns each URL's response, or a short reason for its failure. ``urls`` is the
+    user's full list, which decides which replicas get the token.
     """
 
     def look(url: str) -> JsonAnswer | str:
@@ -340,7 +344,8 @@ def _is_leaderless(found: Mapping[str, JsonAnswer | str]) -> bool:
     hearing = []
     for answer in found.values():
         if isinstance(answer, JsonAnswer):
-            with suppress(Unavailable):  # A refusal says nothing about the leader.
+            # An error response says nothing about the leader.
+            with suppress(Unavailable):
                 hearing.append(answer.read(Cluster).hears_leader)
     return bool(hearing) and not any(hearing)
 
@@ -364,8 +369,9 @@ def ask(
 ) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
-    Returns a response with status 2xx, or with the status ``absent``. Raises
-    CommandFailed for any other refusal, and Unavailable if no replica could answer.
+    Returns a response with status 2xx, or with the status given in ``absent``, such as
+    404. Raises CommandFailed for any other refusal, and Unavailable if no replica could
+    answer.
 
     - ``has`` names a field that a registry always sends for this path. If it is
       missing, another program has responded, and the next address is tried.
@@ -376,9 +382,9 @@ def ask(
     A replica without contact to a leader may have stale data. Then the others are
     asked, too. If all are stale, the newest response is returned with a warning.
 
-    A replica that has timed out is tried last for the rest of the command. A cluster of
-    more than three can lose several replicas, so after a timeout one quick parallel
-    probe finds the others that do not respond.
+    A replica that has timed out is tried last for the rest of the command. In a cluster
+    of more than three, several replicas may be down. So after a timeout, the remaining
+    replicas are probed in parallel, and those that do not respond are also tried last.
     """
     tried: list[dict[str, object]] = []
     old: list[JsonAnswer] = []

@@ -109,7 +109,8 @@ def _show(urls: list[str], name: str, output: str) -> None:
 def _change(urls: list[str], name: str, number: int | None, output: str) -> None:
     """Set or remove an expectation. This works even if the state cannot be read."""
     before, path = state_of(urls, name), path_of("services", name, "expectation")
-    # Search for similar names first: once it has an expectation, the name is known.
+    # Search for similar names before the write, because a name that has an expectation
+    # no longer counts as unknown.
     unknown = unknown_name(urls, name) if before and before.health == "unknown" else ""
     if number is None:
         answer = _ask(urls, "DELETE", path, has="instances")

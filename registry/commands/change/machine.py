@@ -54,8 +54,8 @@ def machine() -> None:
 def list_(url: str, output: str, *, with_record: bool) -> None:
     """List the machines, as the console does.
 
-    A machine is listed if it has a record or an instance, or has lost an instance in
-    the last hour.
+    A machine is listed if the registry stores a record of it, if it has an instance, or
+    if it has lost an instance in the last hour.
 
     \b
     Example:
@@ -79,7 +79,8 @@ def _row(m: ListedMachine) -> tuple[object, ...]:
 def _wide_row(m: ListedMachine) -> tuple[object, ...]:
     use = m.usage
     counts = (use.listed, use.unhealthy, use.cut_off, use.lost) if use else (None,) * 4
-    # A machine without a record has no known status of its own, so show none.
+    # A machine that is known only through its instances has no stored record, and
+    # therefore no status of its own to show.
     status = m.status if use and use.has_record else None
     return m.name, m.addresses, status, m.instance_count, *counts, m.cause
 

@@ -63,13 +63,13 @@ COLUMNS = ("field", "value", "")
 HISTORY_COLUMNS = ("undo", "at", "by", "change")
 # Fields of a response that are not part of the policy.
 ANSWER_FIELDS = (*PolicyHeader.__struct_fields__, "warnings")
-# Begins each line of explanation in the editor.
+# The prefix of each comment line that we show in the editor.
 COMMENT = "// "
 HEAD = "Deleted fields get their defaults. To cancel, leave this unchanged or empty."
 CHANGED = "The policy was changed meanwhile. If you save, yours replaces this one:"
 INVALID = "the policy is not valid"
 MAX_CHARS = 64 * 1024
-# UTF-16 and letters beyond ASCII take more bytes than characters.
+# The most bytes to read from a file. A character can take up to four bytes.
 MAX_FILE_BYTES = 4 * MAX_CHARS
 SETTING = "(the registry's setting)"
 # Subcommands that can also be service names: in existing scripts, `policy reset
@@ -81,7 +81,10 @@ NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
 
 class _PolicyGroup(click.Group):
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
-        """Allow `NAME --url URL` without `show`, and `edit NAME` for `NAME edit`."""
+        """Accept two short forms of the command line.
+
+        `NAME --url URL` means `NAME show --url URL`, and `edit NAME` means `NAME edit`.
+        """
         verbs = [word in self.commands for word in args[:2]]
         are_both_verbs = verbs == [True, True]
         if are_both_verbs and args[0] not in ALSO_NAMES and args[1] in ALSO_NAMES:
@@ -181,8 +184,8 @@ def set_(
       registry policy shop set policy.json
     """
     try:
-        # `set` replaces any current policy, and the file may come from another service,
-        # so ``parsed`` drops the position and the service's name.
+        # `set` replaces any current policy, and the file may come from another service.
+        # That is why ``parsed`` drops the fields ``position`` and ``service_name``.
         document = parsed(decode(file.read(MAX_FILE_BYTES)))
     except ValueError as error:
         name = getattr(file, "name", "<stdin>")
@@ -307,7 +310,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     changes = answer.read(PolicyChanges).changes
     done = next((one for one in changes if one.restores == wanted.position), None)
     what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
-    # The first sentence of the summary only says "undo".
+    # Skip the first sentence of the summary, which only says "undo".
     said = done.summary[1:] if done else []
     print_result(output, answer.body, f"{_name()}: back to {what}", *said)
     say_warnings(answer)
@@ -441,8 +444,8 @@ def _done(answer: JsonAnswer, output: str, what: str) -> None:
 def _with_release(urls: list[str], document: Document) -> Document:
     """Add the split of the present release, if there is one. Raises CommandFailed.
 
-    The result includes the policy's position, so that the write is refused if the split
-    changes meanwhile.
+    The result includes the ``position`` of the stored policy. The write is conditional
+    on that position, so it is refused if the split changes meanwhile.
     """
     answer = _ask(urls, "GET", consistent="true")
     position: Document = {"position": answer.read(PolicyHeader).position}
@@ -453,8 +456,9 @@ def _with_release(urls: list[str], document: Document) -> Document:
     wanted = rules.read(document, _name())
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
-    # The file's default route may be absent, the release's own route, or the route that
-    # the release replaced (whose conditions the split keeps).
+    # Accept the file if its default route is absent, is the release's own route, or is
+    # the route that the release replaced. The split has kept the conditions of that
+    # replaced route.
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"
@@ -475,7 +479,7 @@ def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
 
 
 def _report_shares(urls: list[str], document: Document) -> None:
-    """Print where the calls go now. It goes to stderr, as scripts read stdout."""
+    """Print where the calls go now. Uses stderr, as scripts read stdout."""
     if (preview := _preview_if_possible(urls, document)) is not None:
         note(*share_lines(preview, is_compared=False))
         _warn(preview)
@@ -493,7 +497,7 @@ def _warn_of_canary(urls: list[str]) -> None:
 
 
 def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:
-    """Preview a policy with routes or failover. None for others, or on an error."""
+    """Preview a policy. None if it has no routes and no failover, or on an error."""
     if document.get("routes") or document.get("failover"):
         # The replica may be older, or the token may lack the `discover` permission.
         with suppress(CommandFailed):
@@ -574,7 +578,10 @@ def _ask(
     *below: str,
     **query: str,
 ) -> JsonAnswer:
-    """Send a request about the policy. A 400 for an invalid policy is returned."""
+    """Send a request about the policy.
+
+    A 400 response to an invalid policy is returned to the caller, not raised.
+    """
     path = path_of("services", _name(), "policy", *below, **query)
     absent = 400 if method == "PUT" or below == ("preview",) else 0
     try:

@@ -14,7 +14,8 @@ from registry.commands.printing.output import note, print_result
 from registry.support.names.prefix_patterns import prefix_of
 from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
 
-# A preview scans all objects of a kind, and a busy replica serves other requests first.
+# The timeout is long, because a preview scans all objects of a kind, and a busy replica
+# serves other requests first.
 TIMEOUT_S = 60.0
 # For each kind: the noun for its objects, and why such objects count as in use.
 WORDS = {
@@ -47,11 +48,12 @@ def purge(
     kind: str, pattern: str, url: str, output: str,
     *, numbered: bool | None, force: bool, dry_run: bool, yes: bool,
 ) -> None:  # fmt: skip
-    """Remove a leak, after a preview and a question.
+    """Remove leaked objects in bulk, after a preview.
 
     KIND is services (their registrations), machines, policies, expectations, drains,
-    keys, sessions or locks. PATTERN is a name, or a prefix and a star. What is in use
-    stays, such as a registration that sends heartbeats.
+    keys, sessions or locks. PATTERN is a name, or a prefix and a star. The command asks
+    for confirmation. Objects that are in use stay, such as a registration that gets
+    heartbeats.
 
     \b
     Examples:
@@ -72,7 +74,7 @@ def purge(
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
     # Leaked names usually end in a number, and often share their prefix with real
-    # names. So by default, keep the unnumbered ones if they are a minority.
+    # names. So by default, keep the names without a number if they are a minority.
     kept = found.unnumbered
     if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
         query["numbered"] = True

@@ -93,8 +93,8 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     impact = impact_of(urls, (target for target, _ in done)).with_callers(urls)
     _show_done(done, "deregistered", impact, as_list=every, output=output)
     advice = _register_again(impact.lost[0]) if impact.lost else ""
-    # The registry warns only if the registration was a sync's copy. The user must not
-    # register a copy again by hand.
+    # The response has a warning only if a sync had created the registration. The user
+    # must not register such a copy again by hand.
     is_copy = any(answer.texts("warnings") for _, answer in done)
     impact.warn("Its sync brings it back" if is_copy else advice)
 

@@ -1,8 +1,9 @@
 """Acts on registrations that the user names by an id or by HOST:PORT.
 
-An id names one registration, and is tried first. At an address there can be instances
-of several services, and each instance can have several registrations. So an address is
-accepted only if it matches one registration, or if the user wants all of them.
+The argument is first tried as an id, which names exactly one registration. At an
+address there can be instances of several services, and each instance can have several
+registrations. So an address is accepted only if it matches one registration, or if the
+user wants all of them.
 """
 
 import ipaddress
@@ -143,9 +144,9 @@ def registrations_at(urls: list[str], address: str) -> list[Target]:
 def instances_at(urls: list[str], address: str) -> list[Target]:
     """Return one registration for each service at an address.
 
-    One is enough, as a drain covers all registrations of an instance. If no instance is
-    left, use those that were there recently, because drains outlive their instances.
-    Raises CommandFailed.
+    One registration is enough, as a drain covers all registrations of an instance. If
+    no instance is left, return the registrations that were there recently, because
+    drains outlive their instances. Raises CommandFailed.
     """
     answer = _look_up(urls, address)
     present: dict[str, Target] = {}
@@ -167,7 +168,7 @@ def instances_at(urls: list[str], address: str) -> list[Target]:
 
 
 def drained_at(urls: list[str], address: str) -> list[Target]:
-    """Return one registration of each service at an address that may be drained."""
+    """Return one registration of each service that may have a drain at an address."""
     found = instances_at(urls, address)
     # An instance that is gone may have left a drain behind.
     drained = [one for one in found if one.status in (Status.DRAINING, "gone")]

@@ -47,7 +47,8 @@ _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
 _NEXT_URL = re.compile(r"\s*,\s*(?=https?://|$)")
 _CONSULS_PAGE = re.compile(r"/ui/(#|[^/@]+/(services|nodes|overview)\b)[^@]*$")
 
-# If a batch has more events than this, only services with a note get a line.
+# If a batch has more events than this, only the events with a note are printed one by
+# one. The others are only counted.
 MAX_LINES = 50
 RESULTS = {
     "copied": "copied",
@@ -110,13 +111,13 @@ def import_(
     the same HTTP API. See docs/guides/migration.md.
 
     The copies keep their ids, so the services can send their heartbeats here. With
-    --follow, services that register or leave at the source do so here, too. If the
-    source cannot be reached, or has lost its list, no service is removed. The exit code
-    is 1 if something could not be copied.
+    --follow, later registrations and deregistrations at the source are copied, too. If
+    the source cannot be reached, or has lost its list, no service is removed. The exit
+    code is 1 if something could not be copied.
 
     For the source, put Eureka's login into its URL. Put Consul's token into
     CONSUL_HTTP_TOKEN, or into the file that CONSUL_HTTP_TOKEN_FILE names. In this
-    command, --ca-file is for the source, too.
+    command, --ca-file names the certificate authority of the source.
 
     For this cluster, use --url, --token-file and SERVICE_REGISTRY_CA_FILE.
 
@@ -142,8 +143,9 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # The kind to assume if the source does not respond. Assuming EARLIER would
-        # reject a login or --both-ways, and that error would hide the real problem.
+        # The kind of source to assume if it does not respond. Assuming the kind EARLIER
+        # would reject a login or --both-ways, and that error would hide the real
+        # problem.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))
@@ -196,11 +198,11 @@ def import_(
 
 
 def parse_source(text: str, kind: str) -> Source:
-    """Read the argument; ``kind`` is from --from, or empty. Raises WrongSetting.
+    """Parse the source's URL. ``kind`` is from --from, or empty. Raises WrongSetting.
 
-    Of a list of Eureka servers, as in `defaultZone`, only the first is used. Each
-    server has its own registration times, so a switch would look like a restart of all
-    instances.
+    If the text lists several Eureka servers, as `defaultZone` does, only the first is
+    used. Each server has its own registration times, so switching servers would look
+    like a restart of all instances.
     """
     first, *others = _NEXT_URL.split(text)
     if others and kind in ("", EUREKA):
@@ -212,8 +214,8 @@ def parse_source(text: str, kind: str) -> Source:
 
 def _parse_one(text: str, kind: str) -> Source:
     if kind in ("", CONSUL) and _CONSULS_PAGE.search(text):
-        # Do not just use the URL's host: the page may show another datacenter than that
-        # server's.
+        # Do not just use the host of this dashboard URL: the page may show a datacenter
+        # other than the one to which that host belongs.
         raise failures.WrongSetting(
             f"{ARGUMENT} is a page of Consul's dashboard: name an agent of that"
             " datacenter, without /ui and what follows"
@@ -254,7 +256,7 @@ def authorities(file: str) -> ssl.SSLContext:
 
 
 def _print_lines(events: Sequence[ImportEvent]) -> None:
-    """Print a line for each service, and the number of each result."""
+    """Print a line for each service, and then how many services had each result."""
     if not events:
         say("nothing is registered there")
         return

@@ -1,6 +1,7 @@
 """`registry lock`: runs a command while this process holds a lock.
 
-wait -> granted -> the command runs -> its processes are gone -> hold -> released
+The steps are: wait for the lock, run the command, wait until all its processes have
+ended, keep the lock for the rest of --hold, and release the lock.
 """
 
 import asyncio
@@ -52,7 +53,7 @@ if TYPE_CHECKING:
 
 NAME_SETTING = "SERVICE_REGISTRY_LOCK_NAME"
 FENCE_SETTING = "SERVICE_REGISTRY_LOCK_FENCE"
-# EX_TEMPFAIL of sysexits.h.
+# The exit code if another process holds the lock. It is EX_TEMPFAIL of sysexits.h.
 HELD = 75
 MAX_TIME_S = 86_400
 # The most processes that a message lists.
@@ -226,9 +227,10 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
 
 
 def _not_granted(error: RegistryError, options: _Options) -> int:
-    """Return the exit code if the lock is held; otherwise raise CommandFailed.
+    """Return the exit code if another process holds the lock, or raise CommandFailed.
 
-    A delayed lock counts as an error: it has no holder, so the job runs on no machine.
+    A lock in its lock delay counts as an error: it has no holder, so the job would run
+    on no machine.
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
@@ -253,7 +255,8 @@ async def _run(
     environ = {NAME_SETTING: held.name, FENCE_SETTING: str(held.fence)}
     if not program.start(os.environ | environ):
         return program.ended.result()
-    # Lend the terminal at once, except in a pipeline, where a pager may need it.
+    # Make the command the terminal's foreground job at once. Do not do so in a
+    # pipeline, where a pager may need the terminal.
     if os.isatty(0) and os.isatty(1):
         program.lend_terminal()
     await _first_of(_until_gone(program, held.name), lost.wait())
@@ -277,8 +280,8 @@ async def _until_gone(program: GuardedProgram, name: str) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(1.0):
             return await program.gone()
-    # Print this even under cron, which mails it: a daemon that the command has left
-    # running would hold the lock forever.
+    # Print this warning even under cron, which sends it as mail: a daemon that the
+    # command has left running would hold the lock forever.
     if program.has_processes():
         tell(
             f"{program.command[0]} has exited; waiting for the processes it has left:"
@@ -308,6 +311,7 @@ def _end_by_ctrl_c(program: GuardedProgram) -> None:
     """Die by SIGINT, as only that makes a calling shell stop its loop or script."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if program.has_kept_ctrl_c:
-        # The terminal sent SIGINT only to the command's group, so send it to ours.
+        # The terminal sent SIGINT only to the command's process group, so send it to
+        # our own group as well.
         os.killpg(0, signal.SIGINT)
     signal.raise_signal(signal.SIGINT)

@@ -1,4 +1,4 @@
-"""`registry locks`: shows the holders of locks, and breaks one."""
+"""`registry locks`: shows the holders of locks, or breaks a lock."""
 
 from contextlib import suppress
 from functools import partial
@@ -35,7 +35,8 @@ RESTORED = (
     f"the cluster was restored, so it grants no lock for up to {MAX_TTL_S:g} s, until"
     " all former holders have stopped"
 )
-# Why a lock is delayed, by the code in its field ``reason``.
+# Maps the code in a lock's ``reason`` field to a text that says why the lock is
+# delayed.
 DELAYS = {
     LockEnd.BROKEN.value: "an administrator has broken it",
     LockEnd.NOT_LISTED.value: "its instance is no longer listed",

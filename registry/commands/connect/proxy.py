@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from registry.proxy.tracing import Tracing
 
 # File descriptors per connection: the caller's socket, the socket to its instance, and
-# an idle one in the pool.
+# an idle socket in the connection pool.
 FILES_PER_CONNECTION = 3
 # Under `registry run`, how long calls in flight may take when the proxy stops.
 UNDER_RUN_GRACE_S = 1.0
@@ -52,7 +52,10 @@ _CA_BUNDLE = "SSL_CERT_FILE"
 def _setting[F: Callable[..., object]](
     option: str, *names: str, **details: Any
 ) -> Callable[[F], F]:
-    """Add an option with an environment variable, as `registry run --proxy` needs."""
+    """Add an option that an environment variable can also set.
+
+    `registry run --proxy` can configure its proxy only through these variables.
+    """
     variable = f"SERVICE_REGISTRY_PROXY_{option[2:].upper().replace('-', '_')}"
     shown = details.get("default") != ""
     return click.option(option, *names, envvar=variable, show_default=shown, **details)
@@ -191,10 +194,10 @@ def proxy(
 ) -> None:
     """Let a program in any language call services through a local URL.
 
-    The proxy picks instances by their service's policy, retries, and reports each
-    call, so breakers and canaries work. Services that it knows keep working while the
-    registry is down, also after a restart. Its token needs the permissions discover
-    and report.
+    The proxy picks instances by their service's policy, retries, and reports each call,
+    so breakers and canaries work. Calls to services that it has already looked up keep
+    working while the registry is down, even if the proxy restarts. Its token needs the
+    permissions discover and report.
 
     \b
     Examples:
@@ -280,7 +283,11 @@ def _access_log(path: str, caller: str) -> AccessLog:
 
 
 def _tracing(caller: str) -> Tracing | None:
-    """Set up tracing, or only warn: OTEL_* may be meant for another program."""
+    """Set up tracing. If that fails, log a warning and return None.
+
+    A failure is not fatal, because the OTEL_* variables may be meant for another
+    program.
+    """
     try:
         from registry.proxy.tracing import Tracing
 
@@ -296,10 +303,11 @@ def _tracing(caller: str) -> Tracing | None:
 
 
 def import_modules() -> None:
-    """Import the proxy's modules, and avoid side effects that would cost 5 MB.
+    """Import the proxy's modules without two side effects that would use 5 MB.
 
-    structlog imports rich if it can. aiohttp reads the system's certificate authorities
-    for its default TLS context, but our connections have contexts of their own.
+    structlog imports the package rich if it is installed. aiohttp reads the system's
+    certificate authorities for its default TLS context, although our connections have
+    contexts of their own.
     """
     bundle = os.environ.get(_CA_BUNDLE)
     os.environ[_CA_BUNDLE] = os.devnull
@@ -331,7 +339,10 @@ async def _serve(
 
 
 def _stop_with_run(stop: asyncio.Event) -> None:
-    """Signal readiness to `run`, and set ``stop`` when it exits. See ``own_proxy``."""
+    """Tell `registry run` that we are ready, and set ``stop`` when `run` exits.
+
+    Both go through stdin, which is a socket to `run`. See the module ``own_proxy``.
+    """
     loop = asyncio.get_running_loop()
 
     def on_end() -> None:

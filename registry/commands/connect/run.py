@@ -2,8 +2,8 @@
 
     start it -> its port takes connections -> registered -> it ends -> deregistered
 
-On SIGTERM, ``registry.client`` first takes the instance off the list. Then the signal
-arrives here like any other, and is passed on to the program.
+On SIGTERM, ``registry.client`` holds the signal back until it has taken the instance
+off the list. Then our handler gets the signal, and forwards it to the program.
 
 With ``--elect``, the program runs as a ``GuardedProgram``, and takes part in its
 service's leader election while it is registered.
@@ -76,8 +76,9 @@ if TYPE_CHECKING:
 POLL_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
-# The limits of the drain time if --drain is not given. Docker kills after 10 s, of
-# which the deregistration may take 3, and the program needs some for its own shutdown.
+# The shortest and the longest drain time if --drain is not given. Docker kills a
+# container 10 s after SIGTERM. The deregistration may take 3 s of that time, and the
+# program needs time for its own shutdown.
 MIN_DRAIN_S, MAX_DRAIN_S = 1.0, 4.0
 ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
@@ -161,12 +162,12 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # None lets the drain last while the port has connections. Not with --elect, because
-    # a service has no leader while its former leader drains.
+    # None lets the drain last while the port has connections. That is not done with
+    # --elect, because a service has no leader while its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
-    # A bad TTL, token or authority must be noticed before the program is started.
+    # Validate the TTL, the token and the CA file before the program is started.
     if ttl_s and not MIN_TTL_SECONDS <= ttl_s <= MAX_TTL_SECONDS:
         bounds = f"{MIN_TTL_SECONDS:.0f} to {MAX_TTL_SECONDS:.0f} seconds"
         raise WrongSetting(f"--ttl must be {bounds}, or 0 for forever")
@@ -215,9 +216,10 @@ def _election_options(given: dict[str, Any], stack: ExitStack) -> Terms:
 
 
 def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
-    """Drop the warning that a check lengthens a TTL which the user has not chosen.
+    """Filter out the warning that a health check makes the TTL longer.
 
-    Sending no TTL would avoid it, too, but the registry's default is much longer.
+    This log filter is used if the user gave no --ttl. Sending no TTL would also avoid
+    the warning, but the registry's default TTL is much longer than the library's.
     """
     return not re.search(r"ttl_seconds \S+ counts as", record.getMessage())
 
@@ -236,7 +238,8 @@ async def _supervise(
     file = terms.file
     folders = [str(file.path.parent)] if file.is_temporary else []
     environ[ROLE_FILE_SETTING] = str(file.path)
-    # Signal the program's children only if a terminal would do so without --elect.
+    # Forward signals to the program's children only if we run in a terminal. Without
+    # --elect, the terminal itself would send them these signals.
     to_all = TERMINAL_SIGNALS if any(map(os.isatty, range(3))) else ()
     program = GuardedProgram(command, to_all=to_all, folders=folders)
     async with program:
@@ -319,7 +322,10 @@ async def _serve(
 
 
 def _cache_dir() -> str:
-    """Return the folder that caches replica addresses, from the proxy's settings."""
+    """Return the folder that caches replica addresses.
+
+    It is the proxy's cache folder.
+    """
     from registry.client.watching.list_files import default_folder
 
     if flag(os.environ.get(f"{PROXY_SETTING}_NO_CACHE", "")):
@@ -328,7 +334,7 @@ def _cache_dir() -> str:
 
 
 async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None:
-    """Wait for callers with a stale list, and then for the calls in flight."""
+    """Give callers time to refresh their lists, then wait for the calls in flight."""
     loop = asyncio.get_running_loop()
     until_s = loop.time() + within_s
     await asyncio.wait([ended], timeout=MIN_DRAIN_S)
@@ -367,7 +373,7 @@ def _is_taken(host: str, port: int) -> bool:
 async def _opens_port(
     hosts: Sequence[str], port: int, ended: asyncio.Future[int]
 ) -> bool:
-    """Wait until the port takes connections; False if the program ends before."""
+    """Wait until the port accepts connections. False if the program exits first."""
     from registry.support.outbound.resolver import SystemResolver
 
     loop, resolver = asyncio.get_running_loop(), SystemResolver()

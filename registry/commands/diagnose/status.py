@@ -57,7 +57,8 @@ GIB = 2**30
 def status(url: str, output: str, *, watch: bool) -> None:
     """Show the cluster as one replica sees it.
 
-    The exit code is 1 if this replica hears no leader, or has not caught up.
+    The exit code is 1 if this replica has no contact with a leader, or has not caught
+    up.
 
     \b
     Examples:
@@ -142,7 +143,7 @@ def _reader_row(one: ReadReplica) -> tuple[object, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """All replicas at one moment. Rates are computed against the moment ``before``."""
+    """All replicas at one moment. ``before`` is the previous moment, used for rates."""
 
     at_s: float
     state: ClusterState
@@ -188,7 +189,7 @@ class Moment:
         return f"{leader}, {answered} replicas answer"
 
     def rows(self) -> list[dict[str, object]]:
-        """Return a row per replica, by column; None is unknown."""
+        """Return a dict of column values for each replica. None means unknown."""
         lags = {member.node_id: member.lag for member in self.state.seen_by_leader}
         named = (r for s in self.state.all_statuses[::-1] for r in s.read_replicas)
         lags |= {one.node_id: one.lag for one in named}
@@ -217,9 +218,10 @@ class Moment:
         return found
 
     def _per_second(self, node_id: str, name: str) -> int | None:
-        """Return the rate of a counter; None if it is unknown.
+        """Return the rate of a counter, or None if it is unknown.
 
-        A counter that went back belongs to a replica that was restarted.
+        The rate is also unknown if the counter has decreased, as it does after a
+        restart.
         """
         if self.before is None or self.at_s <= self.before.at_s:
             return None
@@ -253,7 +255,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
         current = current_urls(now.state, urls)[:1] if is_shown else []
         yield replace(now, as_json=as_json, services=headlines.ask(current))
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
-        # Break the chain, or all earlier moments would stay in memory.
+        # Drop the link to the moment before, or all earlier moments would stay in
+        # memory.
         before = replace(now, before=None)
         try:
             now = replace(_moment(urls), before=before)

@@ -108,8 +108,8 @@ def why(query: str, url: str, output: str) -> None:
             silent[node_id] = error.message
     if not answers:
         raise all_silent(silent)
-    # Take the states from one replica. Their texts contain ages, so they cannot be
-    # merged.
+    # Take the services' states from only one replica. Their texts contain ages, which
+    # differ between replicas, so they cannot be merged.
     newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
     states = causes_first(_states_in(newest))
     say_causes(_with_causes([newest, *answers.values()]))
@@ -195,9 +195,11 @@ def _note_states(states: Sequence[ServiceHealth]) -> None:
 def merged_lines(
     answers: dict[str, Why], silent: dict[str, str], said: Sequence[ServiceHealth] = ()
 ) -> list[str]:
-    """Merge the responses: common lines once, the others with the replicas' names.
+    """Merge the replicas' responses into lines.
 
-    ``said`` are the states that were already printed. Their content is left out.
+    A line on which all replicas agree appears once. Any other line gets the names of
+    the replicas that sent it. ``said`` are the service states that were already
+    printed. Their content is not repeated.
     """
     sources: dict[str, list[str]] = {}
     for node_id, answer in answers.items():
@@ -240,7 +242,10 @@ def _causes(answers: dict[str, Why]) -> list[str]:
 
 
 def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
-    """Render one replica's response, without repeating the states in ``said``."""
+    """Render one replica's response.
+
+    ``said`` are the states that were already printed.
+    """
     instances, machines = answer.instances, answer.machines
     outages = _printable(answer.outages or ())
     # The text of an outage begins with the name of its service.
@@ -330,7 +335,8 @@ def _condensed(
 ) -> tuple[list[Finding], set[str]]:
     """Remove repeated facts, and group similar findings, for a terminal.
 
-    Also returns the instances that no longer have a line of their own.
+    Also returns the instances that were merged into a group, and so no longer have a
+    line of their own.
     """
     is_service = answer.matched == "service"
     problems = {p.code for state in said for p in state.problems} if is_service else ()
@@ -362,7 +368,7 @@ def _condensed(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Reword a finding to match the states, and drop the code from its cause."""
+    """Reword a finding to match the service states, and drop its cause's code."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -403,7 +409,10 @@ def link_line(datacenter: str, state: str, age_s: float) -> str:
 
 
 def check_words(check: NamedCheck) -> str:
-    """Describe a named check's state. One without a result yet has not "failed"."""
+    """Describe a named check's state.
+
+    A check with no result yet is not called failed.
+    """
     if check.state != CheckState.FAILING:
         return f"is {plain(check.state)}"
     is_new = check.output in (NOT_REPORTED, NOT_PROBED)

@@ -32,9 +32,10 @@ _ORIGIN = re.compile(
 class _Member(NamedTuple):
     finding: Finding
     where: str = ""
-    # The sentence without its subject, and without the ids and the origin.
+    # The finding's text without the instance's address, its ids and its origin.
     what: str = ""
-    # Matches the address and the ids of the instance; None for other findings.
+    # Matches the address and the ids of the instance. None if the finding is not about
+    # an instance.
     own: re.Pattern[str] | None = None
 
     @property
@@ -45,7 +46,7 @@ class _Member(NamedTuple):
 
 
 class Grouped(NamedTuple):
-    """The merged findings, and the instances that lost their own line to a group."""
+    """The merged findings, and the instances that are now shown only in a group."""
 
     findings: list[Finding]
     represented: set[str]
@@ -54,7 +55,7 @@ class Grouped(NamedTuple):
 def grouped(
     findings: Iterable[Finding], registrations: Iterable[Found | Transition]
 ) -> Grouped:
-    """Merge equal findings about the present and ended ``registrations``."""
+    """Merge equal findings about ``registrations``, which may be present or ended."""
     ids: dict[str, list[str]] = {}
     for one in registrations:
         own = (one.service_id, one.client_id if isinstance(one, Found) else "")

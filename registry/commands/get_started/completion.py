@@ -15,14 +15,16 @@ from typing import NoReturn
 import click
 from click.shell_completion import ShellComplete, split_arg_string
 
-# Holds the line up to the cursor. If it is set, `registry` only suggests what follows.
+# This variable holds the command line up to the cursor. If it is set, `registry` prints
+# completions instead of running a command.
 LINE_VARIABLE = "_REGISTRY_LINE"
 # Holds the characters at which the shell splits a word, such as the colon in bash.
 BREAKS_VARIABLE = "_REGISTRY_BREAKS"
-# The overall timeout. It is generous: `known_names` waits a second for a replica, and a
-# slow or busy machine needs seconds to load a command.
+# The timeout for the whole completion. It is generous, because `known_names` waits a
+# second for a replica, and a slow or busy machine needs seconds to load a command.
 DEADLINE_S = 10.0
-# Suggest only words that match this, as a shell could expand or run other characters.
+# Suggest only words that match this pattern, as other characters could make a shell
+# expand or run something.
 _HARMLESS = re.compile(r"[A-Za-z0-9_.:~=/-]+")
 
 _BASH = r"""
@@ -136,7 +138,10 @@ def _lines(root: click.Command) -> list[str]:
 
 
 def _shell_prefix(line: str, typed: str) -> str:
-    """Return the prefix that the shell sees as earlier words: HOST: of HOST:PORT."""
+    """Return the start of ``typed`` that the shell treats as separate words.
+
+    For example, bash splits HOST:PORT at the colon, so the result is ``HOST:``.
+    """
     if line.split()[-1][:1] in "\"'":
         return ""
     breaks = os.environ.get(BREAKS_VARIABLE, "")

@@ -1,7 +1,8 @@
 """Sends a person to their browser, and waits for the issuer's response.
 
-The issuer redirects the browser to a port of its own machine. If the command runs on
-another machine, that page does not load, and the person pastes its address instead.
+The issuer redirects the browser to a port on localhost. If the command runs on another
+machine than the browser, that page does not load. The person then pastes the page's
+address into the terminal instead.
 """
 
 import os
@@ -85,7 +86,10 @@ def response_to(url: str, *, may_open: bool) -> dict[str, str]:
 
 
 def _has_browser() -> bool:
-    """True if a graphical browser can open. Python might start a text one otherwise."""
+    """True if a graphical browser can open.
+
+    Otherwise Python may start a text browser.
+    """
     has_screen = sys.platform == "darwin" or any(
         map(os.getenv, ("DISPLAY", "WAYLAND_DISPLAY"))
     )
@@ -95,7 +99,8 @@ def _has_browser() -> bool:
 
 
 def _read_pasted(responses: Queue[dict[str, str]]) -> None:
-    # Unbuffered, as a thread that waits in `sys.stdin` would abort Python at its exit.
+    # Read unbuffered, as a thread that is blocked in `sys.stdin` would make Python
+    # abort when it exits.
     with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as keyboard:
         while line := keyboard.readline(MAX_LINE_BYTES):
             if response := _response_in(line.decode(errors="replace")):

@@ -128,9 +128,10 @@ def _chosen(issuers: list[LoginIssuer], name: str | None) -> LoginIssuer:
 
 
 def _access(urls: list[str], token: str) -> Access:
-    """Have a replica verify the token, and return its permissions.
+    """Have a replica verify the token, and return the token's permissions.
 
-    X-Registry-Token takes precedence over any `Authorization` header.
+    The token is sent in X-Registry-Token, which takes precedence over any
+    `Authorization` header that the command also sends.
     """
     until_s = time.monotonic() + KEYS_WAIT_S
     while True:

@@ -1,9 +1,10 @@
-"""Keeps a person's logins in a file, renews them, and decides which replicas get one.
+"""Saves a person's logins in a file, renews them, and decides where they are sent.
 
 A command uses a login only if all its --url addresses were given to `registry login`.
-Any further addresses come from those replicas. TLS ties a host name to one cluster, but
-a forwarded port can lead to another cluster tomorrow. So a replica at a loopback
-address gets the login only after it has reported the right cluster.
+Any other address that the command contacts was reported by those replicas. TLS ties a
+host name to one cluster, but a forwarded local port can lead to another cluster
+tomorrow. So a replica at a loopback address gets the login only after it has reported
+that it belongs to the login's cluster.
 """
 
 import fcntl
@@ -56,7 +57,8 @@ def read() -> list[Login]:
     """Return the saved logins. A damaged file counts as empty, and is overwritten."""
     try:
         with file().open("rb") as source:
-            # Ignore another user's file: under sudo, HOME may still be theirs.
+            # Ignore a file that belongs to another user: under sudo, HOME may still be
+            # the original user's.
             if os.fstat(source.fileno()).st_uid == os.geteuid():
                 stored = msgspec.json.decode(source.read(), type=LoginFile)
                 return stored.logins if stored.version == VERSION else []
@@ -67,10 +69,10 @@ def read() -> list[Login]:
 
 @contextmanager
 def changing() -> Iterator[list[Login]]:
-    """Yield the logins, and save the changed list. Raises Unavailable.
+    """Lock the file, yield the logins, and save the changed list. Raises Unavailable.
 
-    Other commands wait meanwhile, as many issuers end a login whose refresh token is
-    used twice.
+    Other commands wait for the lock, so that they never use the same refresh token.
+    Many issuers end a login whose refresh token is used twice.
     """
     path = file()
     try:
@@ -103,20 +105,20 @@ def _acquire(descriptor: int) -> None:
 
 
 class LoginInUse:
-    """The login of one command. Any thread may ask for its header."""
+    """The login that one command uses. Any thread may call ``header``."""
 
     def __init__(self, login: Login, cluster_at: Callable[[str], str]) -> None:
         """``cluster_at`` returns the ``LoginOptions.cluster`` of an address."""
         self._login, self._cluster_at = login, cluster_at
         self._lock = Lock()
         self._retry_s = -inf
-        # Called with the reason when the login expires, as a live view would not show
-        # it.
+        # Called with the reason when the login expires, because a live view would not
+        # show that reason itself.
         self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
-        # True once an address of the login has led to another cluster. Then no replica
-        # gets the login, as the addresses learned from there belong to that cluster,
-        # too.
+        # True once one of the login's addresses has led to another cluster. From then
+        # on, no replica gets the login, because the addresses that we learned from that
+        # replica also belong to the other cluster.
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:

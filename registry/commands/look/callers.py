@@ -49,10 +49,10 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     """Show the callers of a service, and what it calls.
 
     A caller is a program that has read, watched or picked the service in the last day,
-    at any replica. It is shown under the name that it gives itself. Without one, it is
-    shown under the name of its token, as the only service at its address, or as the
-    address. The rates count the calls that callers have reported in the last minute.
-    In a terminal, `most often` says how most of the bad calls ended.
+    at any replica. It is shown under the name that it gives itself. A caller that gives
+    no name is shown under the name of its token, or of the only service at its address,
+    or else under its address. The rates count the calls that callers have reported in
+    the last minute. In a terminal, `most often` says how most of the bad calls ended.
 
     \b
     Example:
@@ -65,8 +65,9 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # Leave the callers out here, as the table lists them. A pipe also keeps the first
-    # line that scripts know, which may say "up" for a degraded service.
+    # Leave the callers out of the state, as the table below lists them. A pipe also
+    # gets the first line of earlier releases, because scripts parse it. That line may
+    # say "up" for a degraded service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
@@ -243,7 +244,10 @@ def _say_dismissed(
 
 
 def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
-    """Return the refusal, if there is one. Raises Unavailable."""
+    """Dismiss one service, and return the error if that is refused.
+
+    Raises Unavailable.
+    """
     path = path_of("services", name, "dismiss")
     try:
         ask_upgraded(urls, "POST", path, has="state")

@@ -23,7 +23,8 @@ from registry.wire.outages import (
 )
 from registry.wire.states import MAX_NAMED_CALLERS, Caller, Together
 
-# These reads give only extra information, so they must not hold up a command for long.
+# The timeout of these reads. They give only extra information, so they must not hold up
+# a command for long.
 READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 UNKNOWN = "it is unknown whether a service is down"
@@ -93,7 +94,7 @@ def outage_lines(found: ServiceCallers) -> list[str]:
 
 
 def unknown_lines(asked: UnknownName) -> list[str]:
-    """Describe an unknown name: the most similar known one, and who looks it up."""
+    """Describe an unknown name: the most similar known name, and its callers."""
     nearest = f"; the nearest name is {asked.nearest}" if asked.nearest else ""
     names = caller_names(asked.callers, asked.caller_count)
     return [
@@ -119,7 +120,7 @@ def services_are(count: int, state: str) -> str:
 
 
 def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str:
-    """List the first few names, then "and N more" to reach a total of ``count``."""
+    """List the first few names, then "and N more". ``count`` is the total number."""
     named = names[:max_named]
     more = count - len(named)
     return ", ".join(map(plain, named)) + (f" and {more} more" if more > 0 else "")
@@ -136,6 +137,9 @@ def caller_names(callers: Sequence[Caller], count: int) -> str:
 
 
 def say_problem(lines: Sequence[str], colour: str = "red", *, err: bool = True) -> None:
-    """Write lines, the first in colour. On stderr they add no rows to a piped table."""
+    """Print lines, the first in colour.
+
+    They go to stderr by default, so that they add no rows to a piped table.
+    """
     say(*lines[:1], err=err, colour=colour)
     say(*lines[1:], err=err)

@@ -30,8 +30,8 @@ PICK_COLUMNS = (
 )  # fmt: skip
 CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 OPTIONAL_COLUMNS = ("zone", *PLAIN_NAMES, "weight", "policy", "breaker", "service_id")
-# Texts for the reasons why an instance is left out. Any other reason is a status, and
-# is shown as it is.
+# Maps each reason why an instance is left out to the text that we show. Any other
+# reason is an instance's status, and is shown unchanged.
 REASONS = {
     "subset": "not in the route's subset",
     "filter": "lacks a tag",
@@ -115,7 +115,7 @@ def _row(one: Candidate) -> Sequence[object]:
 def _print(
     columns: Sequence[str], rows: Iterable[Sequence[object]], *, wide: bool
 ) -> None:
-    """Print rows: address first in a terminal, in the released order for a pipe."""
+    """Print rows. A terminal gets the address first, and a pipe keeps the old order."""
     if not is_terminal():
         print_table(columns, rows)
         return

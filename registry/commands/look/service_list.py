@@ -1,8 +1,8 @@
 """`registry services` without a name: all services, those with problems first.
 
-A terminal shows the services' states. A pipe keeps the released columns, and the
-problems go to stderr. A terminal gets that older format, too, if the replicas are too
-old to report states.
+A terminal shows the services' states. A pipe gets the same columns as in earlier
+releases, and the problems go to stderr. A terminal also gets that older format if the
+replicas are too old to report states.
 """
 
 from collections.abc import Callable, Sequence
@@ -53,8 +53,8 @@ SERVICE_COLUMNS = ("service", "instances", "healthy")
 MAX_DESCRIBED = 10
 # A table with this many rows may scroll off the screen, so a summary line follows it.
 LONG_TABLE = 20
-# Above this number, healthy services are only counted, or they would push the problems
-# off the screen.
+# If there are problems and more healthy services than this, the healthy services are
+# only counted. Their rows would push the problems off the screen.
 MAX_HEALTHY_ROWS = 100
 
 
@@ -67,7 +67,7 @@ class _Problems:
     states: HealthList | None = None
     # Why the outages could not be fetched; empty if they were.
     unknown: str = ""
-    # The bodies from which ``outages`` and ``states`` were read.
+    # The JSON bodies from which ``outages`` and ``states`` were parsed, by field name.
     sent: dict[str, object] = field(default_factory=dict)
 
 
@@ -80,8 +80,8 @@ def list_services(
     try:
         listed, sent = _ask_services(urls, lists, is_wanted)
     except CommandFailed as error:
-        # The token may not list all services. Still show the problems of those that it
-        # may see.
+        # The token lacks the permission to list all services. Still show the problems
+        # of the services that it may see.
         if error.has_code(NotPermitted.code) and output != "json":
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
@@ -209,8 +209,8 @@ def _show_states(
         for one in states.described
         if one.service_name in counted or listed is None or one.health != "healthy"
     ]
-    # If the response was truncated, a service that is missing from it may not be
-    # healthy.
+    # If the list of states was truncated, we cannot assume that a service that is
+    # missing from it is healthy.
     rest = None if states.left_out else HealthState.HEALTHY
     rows += (_row(name, rest, one, None) for name, one in counted.items())
     table = [row for row in rows if row["service"] not in described]

@@ -1,8 +1,9 @@
 """Finds out whether a service has an instance that can be called.
 
-The doctor uses this, and so do the commands that take instances off the list. These
-commands check after their change has taken effect. If the check fails, the command has
-still succeeded, so it only tells the user that the state is unknown.
+`registry doctor` uses this module, and so do the commands that take instances off the
+list. These commands look at the service after their change has taken effect. If that
+request fails, the command has still succeeded, so it only tells the user that the state
+is unknown.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,8 +36,8 @@ class ServiceState:
     healthy: int = 0
     # How many healthy instances are ejected by their breakers.
     cut_off: int = 0
-    # How many of the ejected ones an operator has forced open. Only the others can
-    # still get calls, in panic mode.
+    # How many of the ejected instances have a breaker that an operator has forced open.
+    # These never get calls. Other ejected instances can still get calls in panic mode.
     forced_open: int = 0
     # The instance whose status changed last, if none is healthy.
     latest: Found | None = None
@@ -89,10 +90,11 @@ class Impact:
     kept: tuple[str, ...] = ()
     # The known callers, by service.
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
-    # The datacenter of each service in ``kept`` that is failed over.
+    # Maps each service in ``kept`` that has failed over to the datacenter that now
+    # takes its calls.
     failed_over: Mapping[str, str] = field(default_factory=dict)
-    # For services in ``lost``: the failover service that their policy now sends calls
-    # to.
+    # Maps a service in ``lost`` to the failover service to which its policy now sends
+    # the calls.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> Impact:
@@ -118,7 +120,10 @@ class Impact:
         return {"none_healthy": lost, **({"callers": callers} if callers else {})}
 
     def warn(self, remedy: str) -> None:
-        """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
+        """Print warnings to stderr.
+
+        ``remedy`` says what to do about a service that has no healthy instance left.
+        """
         if count := max(self.count, len(self.lost)) - len(self.sent_to):
             failing = [t.service for t in self.lost if t.service not in self.sent_to]
             names = [plain(name) for name in failing[:MAX_NAMED]]

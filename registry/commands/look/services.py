@@ -1,7 +1,8 @@
 """`registry services` and `history`: what is registered, what is down, what changed.
 
-Scripts read the columns of a pipe by position. So a pipe keeps the columns that were
-released, and outages go to stderr; only a terminal gets the tables made for people.
+Scripts read the columns of a pipe by position. So a pipe gets the same columns as in
+earlier releases, and outages go to stderr. Only a terminal gets the tables that are
+made for people.
 """
 
 from fnmatch import fnmatchcase
@@ -209,7 +210,7 @@ def _instance_row(one: Instance, *, wide: bool) -> dict[str, object]:
 
 
 def _explain_shared(urls: list[str], name: str) -> None:
-    """Say if the table, which has each address once, leaves out registrations."""
+    """Print a note if the table hides registrations that share an address."""
     path = path_of("services", name, "registrations", shared="true", limit=1)
     if total := ask(urls, "GET", path).read(Registrations).total:
         note(
@@ -245,7 +246,7 @@ def _explain_missing(
 
 
 def is_known(urls: list[str], service: str) -> bool:
-    """True if the service has instances, or if we may not ask for them."""
+    """True if the service has instances, or if the request for them fails."""
     path = path_of("services", service, status="all")
     try:
         return bool(ask(urls, "GET", path, has="instances").read(Service).instances)

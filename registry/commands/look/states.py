@@ -40,10 +40,11 @@ from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
 from registry.wire.traffic import Traffic
 
-# If MIN_ALIKE services get the same problems within ALIKE_WITHIN_S, only the first of
-# them is described.
+# If at least MIN_ALIKE services get the same problems within ALIKE_WITHIN_S, only the
+# first of them is described. The others are only named.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
-# The most likely causes to show. Those that affect the most services come first.
+# The maximum number of likely causes to show. The causes that affect the most services
+# come first.
 MAX_CAUSES = 5
 COLOURS = {"down": "red", "degraded": "yellow", "healthy": "green"}
 
@@ -85,7 +86,8 @@ NO_HEADLINE = Headline()
 class Headlines:
     """Polls for a one-line summary of the services with problems.
 
-    A refused request is not repeated, as that would fill the replica's log.
+    Once a replica has refused a request, later polls skip that request, as repeating it
+    would fill the replica's log.
     """
 
     def __init__(self, timeout_s: float) -> None:
@@ -209,7 +211,7 @@ def count_line(states: HealthList, health: HealthState) -> str:
 def _label(state: ServiceHealth) -> str:
     there = state.failed_over_to
     if not there:
-        # Add the cause, as all instances of such a service may look healthy.
+        # Say that calls fail, as all instances of such a service may look healthy.
         calls_fail = bool(state.problems) and state.problems[0].code == "calls_fail"
         cause = " (calls fail or hang)" if calls_fail and is_terminal() else ""
         return state.service_name + cause
@@ -242,7 +244,10 @@ def say_causes(states: Sequence[ServiceHealth]) -> None:
 
 
 def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
-    """Move the likely causes to the front for people. A pipe keeps its order."""
+    """In a terminal, sort the services that are likely causes first.
+
+    A pipe keeps the original order.
+    """
     causes = {one.likely_cause.service_name for one in states if one.likely_cause}
     if not is_terminal():
         return list(states)
@@ -250,7 +255,7 @@ def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
 
 
 class Description(NamedTuple):
-    """A service that is described, and the names of those with the same problems."""
+    """A service to describe, and the names of other services with the same problems."""
 
     state: ServiceHealth
     alike: list[str]
@@ -275,8 +280,8 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
     """Choose the services to describe, so that one cause cannot hide the others.
 
     Services with the same cause are merged only if they have the same owner and
-    runbook. Every cause gets one description before any cause gets a second, for
-    another owner.
+    runbook. If ``limit`` is too low for all descriptions, each cause first gets one.
+    Only then does a cause get further descriptions, for its other owners.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())
@@ -296,7 +301,10 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
 
 
 def _incidents(states: Sequence[ServiceHealth]) -> dict[str, object]:
-    """Give equal keys to the services that had the same trouble within one minute."""
+    """Map each service's name to a key that identifies its incident.
+
+    Services get the same key if they had the same trouble within one minute.
+    """
     times = ((_began_s(one), one) for one in states)
     began: dict[object, float] = {}
     incidents: dict[str, object] = {}

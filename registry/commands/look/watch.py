@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 COLUMNS = ("service_id", "address", "zone", "weight", *PLAIN_NAMES, "tags", "since")
 # The columns after the address. The screen shows as many of them as fit.
 OPTIONAL_COLUMNS = (*COLUMNS[2:], "service_id")
-# From this age on, the screen says how old the list is.
+# If the list of instances is at least this old, the screen shows its age.
 OLD_S = 1.0
 REFRESH_S = 0.25
 # How often the screen asks for the state of the service.
@@ -138,7 +138,7 @@ class ServiceView:
 
     instances: tuple[Instance, ...]
     age_s: float
-    # The lines that describe its problems, or why it lists nothing.
+    # The lines that describe the service's problems, or say why it lists no instance.
     problems: Sequence[str] = ()
     colour: str = "red"
 

@@ -66,7 +66,10 @@ def audit(url: str, output: str, **wanted: object) -> None:
 
 
 def _short_row(one: AuditRecord) -> tuple[str, ...]:
-    """Make a row whose details fill the path's placeholders, or follow the path."""
+    """Make a row without a column for details.
+
+    Each detail fills a placeholder in the request's path, or else follows the path.
+    """
     details = {name.removeprefix("of_"): text for name, text in one.details.items()}
     path = "/".join(
         details.pop(part[1:-1], part) if part.startswith("{") else part

@@ -27,9 +27,10 @@ DAYS = click.option(
     show_default=True,
     help="How long new certificates are valid.",
 )
-# A host, also with a port or as a URL.
+# Matches a host, HOST:PORT or a URL, and captures the host.
 _ADDRESS = re.compile(r"(?:https?://)?(\[.+\]|[^:/]+)(?::[0-9]+)?/?")
-# A name that ends in a number is a mistyped IP address.
+# Matches a DNS name. A name whose last label is a number does not match, as it is a
+# mistyped IP address.
 _DNS_NAME = re.compile(r"(\*\.)?([\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}", re.ASCII)
 
 

@@ -26,7 +26,7 @@ from registry.telemetry.sinks import cap
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import LoginRefused, NotSupported, Sink, SinkError
 
-# Metric -> column.
+# Maps each metric to the title of its column.
 COLUMNS = {
     "hana_up": "taken",
     "hana_login_refused": "login refused",
@@ -39,7 +39,7 @@ COLUMNS = {
     "hana_log_dead_lettered_total": "refused",
 }
 
-# Shown as yes or no.
+# The metrics that are shown as yes or no.
 FLAGS = ("hana_up", "hana_login_refused")
 COSTS = "SAP HANA locks an account after a few failed logins in a row (six by default)"
 NEEDS_SCOPE = (
@@ -188,7 +188,8 @@ def _sink(settings: HanaConfig) -> Sink:
 def _logging_in(config: Config, sink: Sink) -> Iterator[None]:
     """Turn login and sink errors into the command's errors.
 
-    After a success, the local replica may try to log in again, too.
+    After a success, clear the record of a refused login, so that the local replica
+    tries to log in again.
     """
     from registry.node.log_shipping import refused_login, target_of
 

@@ -77,8 +77,8 @@ def list_members(url: str, output: str) -> None:
     if LEADER_SILENT in cluster.degraded:
         heard = "this replica hears no leader, so the list may be old"
         say(f"registry: {heard}", err=True)
-    # Print the peer list only for an odd count, as a replica refuses to start with an
-    # even one.
+    # Print the peer list only for an odd number of members, as a replica refuses to
+    # start with an even number of peers.
     if len(known) % 2 and all(one.raft for one in known):
         peers = ",".join(f"{one.node_id}={one.raft}" for one in known)
         say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
@@ -119,9 +119,9 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
       to grow to five:
         a=host1:8101,b=host2:8101,c=host3:8101,d=host4:8101,e=host5:8101
 
-    It receives the catalog, and votes once it has caught up. Until then, no write waits
-    for it. To replace c: stop c, add d, and remove c. To grow: add d, and then e.
-    Finally give all replicas the same peers.
+    The new replica receives the catalog, and votes once it has caught up. Until then,
+    no write waits for it. To replace c: stop c, add d, and remove c. To grow: add d,
+    and then e. Finally give all replicas the same peers.
 
     \b
     Example:
@@ -234,9 +234,9 @@ def set_members(
     """Make NODE_IDS the members, one safe step at a time.
 
     First start the new replicas, as for `registry member add`. They are added one by
-    one. Other members are removed only with --remove, and voters only when all of
-    NODE_IDS vote; stop them first. If the command is interrupted, run it again.
-    NODE_IDS may also be the value of SERVICE_REGISTRY_PEERS.
+    one. Other members are removed only with --remove, and you should stop them first. A
+    voter is removed only when all of NODE_IDS vote. If the command is interrupted, run
+    it again. NODE_IDS may also be the value of SERVICE_REGISTRY_PEERS.
 
     \b
     Examples:
@@ -317,7 +317,7 @@ def _remove(
         )
         raise Unavailable(text, code="still_joining")
     answer = ask(urls, "DELETE", _path(node_id), absent=404, has="members")
-    if answer.status == 404:  # An earlier try has removed it.
+    if answer.status == 404:  # An earlier try has removed the member.
         return _add(urls, next(one for one in wanted if one in roster.members), 0.0)
     return answer
 

@@ -65,16 +65,17 @@ def serve(config_file: Path | None, exit_with_parent: int | None) -> None:
         logs.flush(FLUSH_LOGS_WITHIN_S)
     if code == node.START_OVER:
         os.execv(sys.executable, sys.orig_argv)
-    # Everything is closed, so skip the interpreter's shutdown. SAP's driver would abort
-    # the process during it, if one of our threads still waits for HANA.
+    # Everything is closed, so skip the interpreter's shutdown. If one of our threads
+    # still waits for HANA, SAP's driver would abort the process during that shutdown.
     os._exit(code)
 
 
 def hold_standard_streams() -> None:
     """Open /dev/null in place of standard streams that are closed.
 
-    Otherwise the next files that we open get their numbers. Output of libraries would
-    go there, and the event loop aborts the process when it closes one.
+    Otherwise the next files that we open would get the descriptors 0 to 2. Libraries
+    would write their output into those files, and the event loop aborts the process
+    when it closes one of these descriptors.
     """
     while (opened := os.open(os.devnull, os.O_RDWR)) <= LAST_STANDARD_STREAM:
         continue
@@ -84,8 +85,8 @@ def hold_standard_streams() -> None:
 def watch_parent(descriptor: int, when_gone: Callable[[], None]) -> threading.Thread:
     """Call ``when_gone`` once the other end of the pipe is closed.
 
-    Only the parent holds that end, and it never writes. The kernel closes it however
-    the parent ends, even by SIGKILL, on every system.
+    Only the parent holds that end, and it never writes. On every system, the kernel
+    closes that end when the parent exits, even after SIGKILL.
     """
 
     def wait() -> None:

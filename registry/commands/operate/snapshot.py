@@ -45,8 +45,8 @@ if TYPE_CHECKING:
 
 CATCHING_UP = "this replica had an empty disk and was still catching up"
 PIECE_BYTES = 256 * 1024
-# How long we wait for the next piece of a snapshot. The replica's own timeout is
-# shorter.
+# How long we wait for the next chunk of a snapshot download. The replica's own timeout
+# is shorter.
 SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
 WHY_LEFT_OUT = (
@@ -62,7 +62,7 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path that rejects the values typical of an unset variable or missing volume."""
+    """A path that is refused if it suggests an unset variable or missing volume."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -144,7 +144,10 @@ def inspect(file: Path, output: str) -> None:
 
 
 def _inspect_all(directory: Path, *, output: str) -> None:
-    """Verify every byte of every snapshot. `save --keep` checks only their ends."""
+    """Verify every byte of every snapshot in a directory.
+
+    In contrast, `save --keep` checks only the beginning and the end of older files.
+    """
     from registry.replication import backups, snapshot_files
 
     snapshots: list[dict[str, object]] = []
@@ -249,9 +252,11 @@ def _brief(found: object) -> object:
 
 
 def _choose_newest(directory: Path, command: str) -> Newest:
-    """Choose a file. If only the operator can, raise CommandFailed with the candidates.
+    """Choose the newest snapshot in a directory.
 
-    ``command`` is shown for each candidate, with its path in place of the braces.
+    If the files do not show which is the newest, raise CommandFailed with the
+    candidates. ``command`` is then shown for each candidate, with the candidate's path
+    in place of the braces.
     """
     from registry.replication import backups
 
@@ -488,7 +493,8 @@ def _check_not_empty(directory: Path, *, not_first: bool) -> None:
 def _ended_by_signals() -> Iterator[None]:
     """Turn signals into an exception, so that unfinished files are removed.
 
-    The first process of a container would otherwise ignore the signal, and be killed.
+    Without a handler, PID 1 in a container would also ignore SIGTERM, and get SIGKILL
+    later.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
@@ -545,7 +551,8 @@ def _pieces(response: http.client.HTTPResponse) -> Iterator[bytes]:
 def _confirm(urls: list[str]) -> None:
     """Tell a replica that the backup was verified, so that its metrics count it.
 
-    An older replica lacks this route, and counts a snapshot when it sends it.
+    An older replica lacks this route, and counts a backup as soon as it has sent the
+    snapshot.
     """
     try:
         ask(urls, "POST", "/snapshot/saved", absent=http.HTTPStatus.NOT_FOUND)

@@ -4,8 +4,8 @@ Names, hosts and notes come from clients. So they are never interpreted as marku
 invisible characters are escaped. Every command prints through this module.
 
 Scripts parse stdout as rows, so stdout gets only a command's result. A sentence about
-the rows is a ``note``, which goes to stderr. If there are no rows, one sentence may
-replace the header line.
+the rows is a ``note``, which goes to stderr. If there are no rows, a command may print
+one sentence to stdout in place of the table's header.
 """
 
 import json
@@ -147,9 +147,10 @@ def print_table(
 def print_rows(
     rows: Sequence[Mapping[str, object]], *, optional: Sequence[str], wide: bool
 ) -> None:
-    """Write rows, whose keys are the columns, for a command that has ``--wide``.
+    """Print a table for a command that has ``--wide``. A row maps columns to values.
 
-    Unless ``wide``, each takes one line of a terminal: see `tables.compact_lines`.
+    Unless ``wide`` is true, each row takes exactly one line of a terminal: see
+    `tables.compact_lines`.
     """
     from registry.commands.printing import tables
 
@@ -179,7 +180,7 @@ def address_of(one: _Addressed) -> str:
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    # The test for a false value also covers UNSET, without importing msgspec, which
+    # This truth test also catches msgspec's UNSET. That avoids importing msgspec, which
     # some commands do not need.
     if not value and not isinstance(value, int | float):
         return "-"

@@ -31,10 +31,11 @@ NOTHING = "-"
 
 GAP = 2
 INDENT = 2
-# The minimum width for a column of sentences. With less room, it gets lines of its own.
+# The minimum width for a column of sentences. If less width is left, that column moves
+# to a line of its own.
 MIN_SENTENCE = 24
-# If at most one row in this many makes the table too wide, the table keeps its layout,
-# and only the rest of each such row moves down a line.
+# If only a few rows (at most one in this many) make the table too wide, the table keeps
+# its layout. In those rows, the cells after the wide cell move to the next line.
 ROWS_PER_WIDE_ONE = 4
 STATUS_STYLES = {
     "healthy": "green",
@@ -94,9 +95,9 @@ def compact_lines(
 ) -> tuple[list[Text], list[str]]:
     """Return one line for each row, and the names of the columns left out.
 
-    The ``optional`` columns, most important first, are shown whole or not at all. A
-    line that is still too long is truncated, but never within its first cell: people
-    copy that into other commands.
+    ``optional`` lists the columns that may be left out, the most important first. They
+    are shown whole or not at all. A line that is still too long is truncated, but never
+    within its first cell: people copy that cell into other commands.
     """
     table = _without_empty_columns(_table(columns, rows))
     names = [cell.plain for cell in table[0]]
@@ -126,7 +127,7 @@ def compact_lines(
 
 
 def _joined(cells: Iterable[tuple[Text, int]]) -> Text:
-    """Put each cell at the start of its column, or behind a cell that is too wide."""
+    """Join cells into a line. A cell that is too wide pushes the next cell right."""
     line, start = Text(), 0
     for cell, width in cells:
         if start:
@@ -148,9 +149,10 @@ def table_lines(
     *,
     keep_empty: bool = False,
 ) -> list[Text]:
-    """Return the lines of a table; without a width, a line per row.
+    """Return the lines of a table. If ``width`` is None, each row takes one line.
 
-    If it is too wide, columns without any value are left out, unless ``keep_empty``.
+    If the table is too wide, columns without any value are left out, unless
+    ``keep_empty`` is true.
     """
     table = _table(columns, rows)
     widths = [max(column) for column in _lengths(table)]
@@ -182,7 +184,7 @@ def _styled_row(columns: Sequence[str], row: Sequence[str]) -> _Row:
 
 
 def _lengths(table: Sequence[_Row]) -> list[list[int]]:
-    """Return the lengths of the cells by column, each with that of its header."""
+    """Return the cell lengths of each column, starting with the header's length."""
     return [[cell_len(cell.plain) for cell in column] for column in _columns(table)]
 
 
@@ -203,8 +205,8 @@ def _without_empty_columns(table: Sequence[_Row]) -> list[_Row]:
 def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
     """Return the widths of the columns, as narrow as they can be.
 
-    If only a few cells of one column make the table too wide, they are ignored. The
-    rest of each such row then moves to the next line.
+    If only a few cells of one column make the table too wide, these cells do not count
+    for the column's width. In their rows, the following cells move to the next line.
     """
     lengths = _lengths(table)
     widths = [max(column) for column in lengths]

@@ -2,8 +2,8 @@
 
 - In a terminal, every such wait is reported.
 - In a pipe or a file, only trouble is reported: no leader, or a replica that does not
-  respond. Cron mails every line, and a lock or a large snapshot may take long each
-  time.
+  respond. Cron would send every line as mail, and waiting for a lock or a large
+  snapshot may take long in every run.
 - With ``--output json`` nothing is reported, as stderr is reserved for the JSON error.
 
 A command prints each line once, however many of its requests wait for the same thing.
@@ -24,7 +24,8 @@ from registry.commands.printing.output import say
 # a moment to notice that its leader is gone, so the second check may find trouble that
 # the first missed.
 TELL_AT_S = (1.0, 4.0)
-# Finding the cause takes time, so the search begins this long before a line is due.
+# Finding the cause of a wait takes time, so we start this long before the notice is
+# due.
 HEAD_START_S = 0.5
 _SAID = "registry.commands.printing.waiting.said"
 

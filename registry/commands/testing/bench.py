@@ -19,7 +19,8 @@ from registry.loadtest.bench.results import OTHER_P99_MS, UNKNOWN, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
 FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
-# The minimum step time with --checked. A missed check shows only after its interval.
+# The minimum length of a step with --checked. A missed health check can be noticed only
+# after the check's interval.
 CHECKED_S = 15.0
 MAX_PROCESSES = 64
 # Without a terminal, a long step prints a progress line this often.
@@ -110,9 +111,9 @@ def bench(
 ) -> None:  # fmt: skip
     """Load test: find out how many instances a cluster carries.
 
-    It plays a platform, and grows it in steps until a limit is missed. It stops when
-    the cluster suffers, and removes its instances. Exit codes: 0 a size has passed, 1
-    none has, 3 unknown.
+    It simulates instances, and adds more in steps until the cluster misses a limit. It
+    also stops if the cluster is overloaded, and it removes its instances at the end.
+    Exit codes: 0 a size has passed, 1 none has, 3 no verdict.
 
     \b
     Examples:

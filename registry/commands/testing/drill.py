@@ -51,9 +51,10 @@ def drill(
 ) -> None:  # fmt: skip
     """Chaos test: check that a failover loses nothing.
 
-    It writes, reads, watches and holds leases while faults happen. Cause them yourself,
-    or give a COMMAND, in which {leader} and {host} stand for the leader's id and host.
-    Exit codes: 0 passed, 1 a lost write, a stale read or an early expiry, 3 unknown.
+    It writes, reads, watches and holds leases while faults happen. Cause the faults
+    yourself, or give a COMMAND, in which {leader} and {host} stand for the leader's id
+    and host. Exit codes: 0 passed, 1 a lost write, a stale read or an early expiry, 3
+    unknown.
 
     \b
     Examples:

@@ -1,1 +1,1 @@
-"""`registry canary`. The replicas plan each split and give the verdicts."""
+"""`registry canary`. The replicas compute the traffic splits and the verdicts."""

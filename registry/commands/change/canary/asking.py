@@ -11,7 +11,7 @@ from registry.wire.traffic import ServiceTraffic
 
 # A field that every valid response has. Without it, the server is not a registry.
 FIELD = "policy_etag"
-# How many times a change is sent if other clients keep changing the policy.
+# The most tries of a write that fails because other clients keep changing the policy.
 MAX_TRIES = 5
 
 
@@ -33,15 +33,19 @@ class CanaryClient:
         self._last: ServiceTraffic | None = None
 
     def read(self, *, instances: int = 0, consistent: bool = True) -> ServiceTraffic:
-        """Return the traffic metrics by version, and for up to N ``instances``."""
+        """Return the traffic metrics of each version.
+
+        ``instances`` is the maximum number of instances whose own metrics are included.
+        """
         path = path_of(
             *("services", self.name, "traffic"),
             instances=instances,
             consistent="true" if consistent else None,
         )
         answer = _read(self._urls, path)
-        # The call count drops if the replica has just restarted. Then try another
-        # replica.
+        # A call count that is lower than before means that the replica has just
+        # restarted. In that case ask another replica, and use the response with more
+        # calls.
         if self._last is not None and _calls(answer) < self._last.calls:
             with suppress(CommandFailed):
                 other = _read([*self._urls[1:], self._urls[0]], path)

@@ -1,9 +1,9 @@
 """Decides whether a canary is at fault when all its instances become unlisted.
 
-Breakers, health checks or crashes can unlist them. The other versions then take the
-canary's calls. If the cause is a shared dependency or a bad request, those versions
-fail, too. Waiting to see that costs little, as the canary gets only trial calls. This
-module does no I/O.
+Breakers, health checks or crashes can unlist the instances. The other versions then
+take the canary's calls. If the cause is a shared dependency or a bad request, those
+versions fail, too. Waiting to see whether they fail costs little, as the canary gets
+only trial calls meanwhile. This module does no I/O.
 """
 
 from math import inf, sqrt
@@ -11,17 +11,19 @@ from math import inf, sqrt
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
 # How long to wait before blaming a canary that breakers have ejected. Breakers act
-# within a second, but the other versions' failures are counted later. With default
-# settings, the first trial calls have also begun this long after the last good poll.
+# within a second, but the other versions' failures take longer to be counted. The wait
+# starts at the last poll before the ejection. With default settings, the first trial
+# calls have begun by its end.
 GRACE_S = 8.0
-# The same wait after failed checks or crashes. Each instance has its own checks, which
-# notice a shared fault at different times. A crashed instance gets this long to
-# restart.
+# How long to wait before blaming a canary that failed checks or crashes have unlisted.
+# Each instance has its own checks, which notice a shared fault at different times. A
+# crashed instance gets this long to restart.
 CHECKS_GRACE_S = 30.0
-# Another version with this error ratio counts as failing, even if it has not risen.
+# Another version counts as failing from this error ratio, even if its ratio has not
+# risen since the canary's ejection.
 TROUBLE_RATIO = 0.10
-# After the other versions have failed, too, the canary is not blamed for this long,
-# because one fault often causes several ejections.
+# After the other versions have failed together with the canary, the canary is not
+# blamed for this long, because one fault often causes several ejections.
 EXCUSED_FOR_S = 60.0
 
 
@@ -37,7 +39,7 @@ class EjectionWatch:
     def is_to_blame(
         self, traffic: ServiceTraffic, own: VersionTraffic, now_s: float
     ) -> bool:
-        """True if the canary stays unlisted while the others do as well as before."""
+        """True if the canary stays unlisted while the other versions stay well."""
         others = [one for one in traffic.versions if one is not own]
         calls, errors = sum(v.calls for v in others), sum(v.errors for v in others)
         if self._before is None or not unlisted_by(traffic, own):

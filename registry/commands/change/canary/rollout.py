@@ -2,15 +2,16 @@
 
 1. The state of the release is in the registry. Each decision follows from the latest
    response, so a lost response or a killed command needs no repair.
-2. The release is ours while the canary has the share that we saw last, or the share
-   that we requested. Any other change was made by a person, and ends the command.
-3. A step passes once it is ``every_s`` old and its verdict is good.
+2. This command controls the release as long as the canary has the share that we saw
+   last, or the share that we requested. Any other share was set by a person, and ends
+   the command.
+3. A step passes once it has lasted ``every_s`` and the canary's verdict is good.
 4. Only time in which the registry responds counts toward the canary's timeouts.
 5. A decision to roll back is final.
 6. With ``wait_s``, a share is raised only once the canary has enough instances for it.
-   Until there are enough for the first step, the canary gets the minimum share. Without
-   any split, its instances would get calls like all others, and the instances of an
-   unlisted version would never be listed.
+   Until it has enough instances for the first step, the canary gets the minimum share.
+   We cannot just wait without a split: the canary's instances would get as many calls
+   as all other instances, and a version that a rollback has unlisted would stay so.
 """
 
 import shlex
@@ -30,18 +31,20 @@ from registry.wire.traffic import (
     VersionVerdict,
 )
 
-# The poll interval. Replicas write a release's call counts only this often.
+# The poll interval. Polling faster would not help, as the replicas write a release's
+# call counts only this often.
 LOOK_S = 2.0
-# More than GAP_S between two responses counts as an interruption. Replicas hold back
-# their counts during one, so the traffic metrics are complete only SETTLE_S later.
+# More than GAP_S between two responses counts as an interruption of the registry.
+# Replicas cannot write their call counts during an interruption, so the traffic metrics
+# are complete only SETTLE_S after it.
 GAP_S, SETTLE_S = 5.0, 5.0
 # A release that cannot be watched or advanced for this time is rolled back.
 MAX_SILENCE_S = 300.0
 # How long a failing rollback is retried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
-# The number of calls that the manual recommends for a verdict. Above it, reporting "too
-# few calls" would mislead.
+# The number of calls that the manual recommends for a verdict. If a version has had
+# more calls, it would mislead to report "too few calls".
 ENOUGH_CALLS = 300
 HOW_TO_REPORT = (
     "callers must use `registry proxy`, Envoy with a file from `registry envoy-config`"
@@ -70,7 +73,10 @@ class End(Enum):
 
 
 class Decision(NamedTuple):
-    """What to do, and why. ``pct`` is the share to set, or to get instances for."""
+    """What to do next, and why.
+
+    ``pct`` is the share to set. For WAIT, it is the share that needs more instances.
+    """
 
     what: RolloutAction | End
     reason: str = ""
@@ -128,11 +134,11 @@ class Rollout:
         self.asked_pct = 0.0
         self._step_before = canary.step if canary else None
         self._has_come_up = self.pct > schedule.steps[0]
-        # The step's age when the canary was first listed, and the time observed since
-        # then.
+        # The step's age when the canary was first listed, and how long we have watched
+        # the canary since then. Interruptions of the registry do not count as watching.
         self._up_at_s = self._watched_s = 0.0
-        # The time observed since the next step began to wait for instances, if it is
-        # waiting.
+        # How long the next step has waited for instances, not counting interruptions of
+        # the registry. None if the step is not waiting.
         self._waited_s: float | None = None
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
@@ -158,7 +164,10 @@ class Rollout:
         return self._rollback
 
     def decide(self, traffic: ServiceTraffic | None, now_s: float) -> Decision:
-        """Decide from a consistent read, or from None if the read failed."""
+        """Decide the next action.
+
+        ``traffic`` is a consistent read, or None if it failed.
+        """
         if traffic is not None:
             self._count_time(now_s)
             if (end := self._follow(traffic, now_s)) is not None:
@@ -281,7 +290,7 @@ class Rollout:
             return self.give_up(f"{waited}; {advice}", now_s)
         # New instances may change the verdict, so restart the step's timeout.
         self._watched_s, self._in_control_s = 0.0, now_s
-        # Pipelines parse the number after "waiting for".
+        # CI pipelines parse the number after "waiting for", so keep this wording.
         return Decision(RolloutAction.WAIT, f"waiting for {instances}", pct)
 
 

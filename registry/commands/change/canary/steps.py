@@ -34,9 +34,11 @@ from registry.commands.printing.output import json_text, print_json, say
 from registry.wire.traffic import ServiceTraffic
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-# How soon a wait notices a signal, and how soon a failed write is tried again.
+# TICK_S is how often a wait checks for a signal. RETRY_S is the pause before a failed
+# write is tried again.
 TICK_S, RETRY_S = 0.1, 0.5
-# While only the traffic metrics change, a progress line is printed this often.
+# If nothing but the traffic metrics changes, a progress line is printed only this
+# often.
 PROGRESS_S = 30.0
 
 
@@ -56,8 +58,8 @@ class Steps:
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
-        # The version's metrics before the promotion; afterwards it may not count as
-        # new.
+        # The version's metrics before the promotion. After the promotion, the registry
+        # may no longer treat the version as the new one.
         self._judged = self._seen.of(schedule.version)
         if service.unlists and not self._seen.can_unlist:
             text = f"nothing was changed, as {words.CANNOT_UNLIST}"
@@ -111,8 +113,8 @@ class Steps:
         until_s = self._now_s() + self._schedule.poll_s
         while not self._stop_reason and self._now_s() < until_s:
             self._sleep(TICK_S)
-        # Roll back without reading first. If our copy is stale, If-Match fails the
-        # write.
+        # After a stop signal, roll back without reading first. If our copy of the
+        # policy is stale, the If-Match header makes the write fail.
         return self._decide(None) if self._stop_reason else self._poll()
 
     def _write(self, decision: Decision) -> Decision:
@@ -160,7 +162,7 @@ class Steps:
             self._say(f"registry: {warning}", err=True)
 
     def _ask_for_instances(self, pct: float) -> None:
-        """Print how many instances are needed, so that a pipeline can start them.
+        """Print how many instances are needed, so that a CI pipeline can start them.
 
         This is the only progress line in JSON output.
         """
@@ -180,7 +182,8 @@ class Steps:
         text = (
             f"{step}: {words.metrics_text(own)}; {state}" if pct else f"{step}: {state}"
         )
-        # Leave the digits out of the topic, as they change with every poll.
+        # The topic decides whether a line is a repeat. Leave the digits out of it, as
+        # they change with every poll.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
 

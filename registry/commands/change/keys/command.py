@@ -37,7 +37,7 @@ from registry.wire.keys import Keys
 
 COLUMNS = ("name", "keys", "size_bytes", "session")
 PARTIAL = "registry: this covers only the keys that your token may read"
-# A blocking read must end before the request times out.
+# The wait of a blocking read. It must be shorter than the request's timeout.
 WAIT = "5s"
 WATCH_PAUSE_S, RETRY_PAUSE_S = 0.1, 1.0
 
@@ -95,7 +95,8 @@ def put(
       registry keys put config/shop/retries -- -1
       cat logo.png | registry keys put config/shop/logo -
     """
-    # Consul's CLI would read this file. Refuse, rather than store "@name" silently.
+    # For a value such as "@name", Consul's CLI would read the file of that name.
+    # Refuse, rather than silently store the text "@name".
     if value.startswith(b"@") and os.path.isfile(value[1:]):
         raise WrongSetting("to send this file, or this text, pipe it to `put KEY -`")
     if value == b"-":
@@ -314,8 +315,8 @@ def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
         note(PARTIAL)
     while True:
         try:
-            # Block on a listing of one level's names, so that an idle watch loads no
-            # values.
+            # Block on a request that lists only the key names of one folder level, so
+            # that an idle watch loads no values.
             latest = store.ask_key(
                 urls, "GET", name, keys="", separator="/", index=index, wait=WAIT
             ).field("index")

@@ -10,8 +10,8 @@ from registry.support.parsing.text_files import decode, parse_json
 MAX_FLAGS = 2**64 - 1
 TOO_LARGE = f"a value may have at most {MAX_VALUE_BYTES} bytes"
 _PLACES = ("namespace", "partition")
-# Fields that an import ignores, as they are meaningful only in the key's source
-# cluster.
+# Fields that an import ignores, as they have a meaning only in the cluster that
+# exported the key.
 _IGNORED = ("createindex", "modifyindex", "lockindex", "session")
 
 

@@ -36,7 +36,8 @@ from registry.support.wording.enumerations import listed
 from registry.sync.files.scan import MAX_NAMED
 from registry.wire.cluster import Access
 
-# Longer values are shown in full, because a diff takes quadratic time.
+# The most lines that are compared in a diff, which takes quadratic time. Longer values
+# are shown in full.
 MAX_DIFF_LINES = 2_000
 # Suggest corrections for at most this many names, as each search is slow on a replica.
 MAX_UNKNOWN_NAMES = 20
@@ -186,8 +187,8 @@ def _read_back(
     Each write is conditional only on its own setting, so another client may have
     changed other settings meanwhile.
     """
-    # Include the pruned policies, so that their recorded default routes are updated,
-    # too.
+    # Also compare the policies that were pruned, so that the cluster's record of their
+    # applied default routes is updated.
     changed = {
         one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
     }
@@ -210,9 +211,10 @@ def _read_back(
 
 
 def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
-    """Record the applied default routes in the cluster.
+    """Record in the cluster which default routes the files had.
 
-    During a release, later runs use them to see whether a file's shares have changed.
+    During a release, later runs of `apply` use these records to see whether the shares
+    in a file have changed.
     """
     try:
         for name, (route, etag) in found.unrecorded.items():
@@ -228,7 +230,8 @@ def _put_back_keys(
 ) -> None:
     """Restore pruned keys after a conflict with another client.
 
-    That client may be another `apply` that needs these keys and has exited with 0.
+    That client may be another run of `apply` whose files contain these keys. It may
+    have reported success already, so the keys must not stay deleted.
     """
     removed = [
         (change.before, one)
@@ -301,7 +304,8 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
     if not (new.fails or new.failover):
         return True
     old = cluster.preview(urls, name, before).routes[-1]
-    # During an outage, the preview cannot show whether a new route would prolong it.
+    # During an outage, the preview cannot show whether a new route would prolong the
+    # outage. So a changed default route is not accepted then.
     is_doubtful = default_route(after) not in (None, default_route(before)) and (
         is_known(urls, name) or callers_of(urls, name).outage
     )

@@ -1,10 +1,12 @@
 """Computes the differences between the files and the cluster, without I/O.
 
-A release owns the default route of its service. So policies are compared without its
-split, and the split is put back when a policy is written. During a release, a file is
-accepted if it has the shares that are in force, or the shares that were last applied.
-The cluster records the applied shares from schema 14 on. Only without such a record do
-we guess them from the policy's history.
+During a canary release, the release controls the default route of its service. So
+policies are compared without the release's split, and the split is put back when a
+policy is written.
+
+During a release, a file is accepted if it has the shares that are in force, or the
+shares that `apply` last applied. From schema 14 on, the cluster records the applied
+shares. If it has no such record, we guess them from the policy's history.
 """
 
 from collections.abc import Mapping, Sequence
@@ -87,8 +89,9 @@ class Stored:
     expectations: dict[str, int]
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
-    # Policy histories by service, newest first. Loaded only if both a release and a
-    # file set shares for the service, and its applied shares are not recorded.
+    # Maps a service's name to its policy history, newest first. A history is loaded
+    # only if both a release and a file set shares for the service, and the cluster has
+    # not recorded which shares were last applied.
     histories: dict[str, list[PastPolicy]]
     records_applied: bool = False
 
@@ -128,8 +131,8 @@ class Difference:
     # Messages about settings in the files that cannot be applied now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # By service: a default route that must still be recorded as applied, and the ETag
-    # of the current policy.
+    # Maps a service's name to the default route that must still be recorded as applied,
+    # and to the ETag of the service's current policy.
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
@@ -209,14 +212,15 @@ def _has_replaced_shares(
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # A split that a release wrote gives ANY 0 %. Otherwise a person wrote this
-        # policy.
+        # A release's split gives 0 % to ANY, the share that names no version. A policy
+        # that has no such split, and is not automatic, was written by a person.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
             newer.policy
         )
-        # The file was updated to the promoted version, and then the next release began.
+        # This case occurs if a person updated the file to the promoted version, and
+        # then the next release began.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
     seen = [_shares(one.policy) for one in history]
@@ -229,9 +233,10 @@ def _may_precede(
     seen: list[dict[str, float]],
     release: str | None,
 ) -> bool:
-    """Guess from the oldest split whether the file's shares preceded the release.
+    """Guess whether the file's shares were in force before the release.
 
-    This is for a history that no longer reaches back to the start of the release.
+    The guess is based on the oldest known split. It is needed if the history no longer
+    reaches back to the start of the release.
     """
     used, split = _shares(oldest), split_of(oldest)
     if split is None:

@@ -41,7 +41,10 @@ def access_at(urls: list[str]) -> Access:
 
 
 def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
-    """Read the named and the matching settings (or more) with consistent reads."""
+    """Read the settings that the files name or the patterns match.
+
+    The reads are consistent. The result may also include other settings.
+    """
     stored = Stored({}, {}, {}, {})
     if named.expectations or named.policies or patterns.services:
         stored.policies, stored.records_applied = _policies(urls)
@@ -115,9 +118,9 @@ def steps(changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
 
 
 def write(urls: list[str], step: Sequence[Change]) -> None:
-    """Write the changes of one step.
+    """Write one group of changes from ``steps``.
 
-    Fails if another client has changed the setting.
+    Fails if another client has changed one of its settings.
     """
     match step[0]:
         case PolicyChange(name, before, after):
@@ -128,8 +131,8 @@ def write(urls: list[str], step: Sequence[Change]) -> None:
             body = None if number is None else {"instances": number}
             ask(urls, "PUT" if body else "DELETE", path, body, has="instances")
         case KeyChange(after=value):
-            # Locking a key changes its index, so this also fails for a key that was
-            # locked since.
+            # Locking a key changes its index, so the write also fails for a key that
+            # was locked after we read it.
             send = keys.delete_batch if value is None else keys.write_batch
             if not send(urls, [_as_sent(c) for c in step if isinstance(c, KeyChange)]):
                 names = listed([one.name for one in step], MAX_NAMED)
@@ -149,7 +152,7 @@ def _guard(etag: str) -> dict[str, str]:
 
 
 def put_back(urls: list[str], removed: list[keys.StoredKey]) -> None:
-    """Create keys again, except those that another client has created meanwhile."""
+    """Restore deleted keys, except those that another client has created meanwhile."""
     for batch in keys.batches(replace(one, index=0) for one in removed):
         for _ in range(MAX_TRIES):
             present = keys.read_keys(urls, (one.key for one in batch))

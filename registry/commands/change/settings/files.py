@@ -131,7 +131,7 @@ class Reader:
     def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
         """Yield an object's entries.
 
-        Also accepts a list, as repeated HCL blocks give.
+        Also accepts a list of objects, which is the result of repeated HCL blocks.
         """
         for part in value if isinstance(value, list) else [value]:
             if isinstance(part, dict):
@@ -182,8 +182,8 @@ class Reader:
         self._defined_in[what] = self._name
 
     def _wrong(self, at: Place, cause: str) -> None:
-        # Finding the line is slow in a large file, so skip it for mistakes that are not
-        # shown.
+        # Finding the line number is slow in a large file, so skip that for mistakes
+        # that are not shown.
         line = self._text.line(at) if len(self.mistakes) < MAX_MISTAKES else 0
         self.mistakes.append(f"{self._name}: line {line}: {cause}")
 

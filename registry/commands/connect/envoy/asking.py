@@ -38,8 +38,8 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
     # forward xDS.
     advertised = {one.node_id: one.http for _, one in state.views if one.http}
     addresses = set()
-    # Also accept the hosts of --url in the replicas' certificates, which may name only
-    # those.
+    # Also accept certificates for the hosts in --url, because the replicas'
+    # certificates may name only those hosts.
     names = {urlsplit(url).hostname or "" for url in urls if url.startswith("https:")}
     for replica in state.replicas:
         host = urlsplit(advertised.get(replica.node_id, replica.url)).hostname
@@ -91,7 +91,7 @@ def check_instances(urls: list[str], service: str) -> None:
 
 
 def check_stickiness(urls: list[str], service: str) -> None:
-    """Warn if the service's strategy ignores a route's key."""
+    """Warn if the service's load balancing strategy ignores the routing key."""
     strategy = ""
 
     def read(response: HTTPResponse) -> bytes:

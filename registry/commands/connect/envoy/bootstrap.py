@@ -4,9 +4,9 @@ A gateway passes each call through two listeners in the same process:
 
     public listener: host and path -> internal listener: the service's own routes
 
-Two are needed because Envoy cannot nest route configurations. This way, only the file
-decides what is exposed, only the replicas decide how a service is called, and the token
-needs permissions only for the exposed services.
+Two listeners are needed because Envoy cannot nest route configurations. This way, only
+the file decides what is exposed, only the replicas decide how a service is called, and
+the token needs permissions only for the exposed services.
 """
 
 import ipaddress
@@ -51,8 +51,8 @@ _MAX_CONNECTIONS = 50_000
 # Lift RE2's size limit: one regular expression lists the addresses of all https
 # instances of a service, and can be long.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
-# Envoy waits for this layer at startup, but replicas of 0.5.0 never send it. So the
-# wait is short.
+# Envoy waits for this runtime layer at startup, but replicas of version 0.5.0 never
+# send it. So keep the wait short.
 _LEASE = {"name": EJECTION_LAYER, "rtds_config": ADS | {"initial_fetch_timeout": "1s"}}
 RUNTIME_LAYERS = [
     {"name": "registry", "static_layer": _RUNTIME},
@@ -71,7 +71,8 @@ _WINDOWS = {
 # Based on Envoy's guide "Configuring Envoy as an edge proxy". Uploads have no total
 # time limit.
 _EDGE: Document = {
-    # Also removes the x-envoy-* headers by which a client sets retries and timeouts.
+    # This option also makes Envoy remove the x-envoy-* headers, with which a client
+    # could set retries and timeouts.
     "use_remote_address": True,
     "normalize_path": True,
     "merge_slashes": True,
@@ -97,15 +98,15 @@ _KEYS = {
     SPLIT_HEADER: "%DYNAMIC_METADATA(gateway:split)%",
 }
 _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%"}
-# Matches every Upgrade value except "websocket" (RE2 has no negation). These are
-# ignored: Java's clients offer an upgrade to h2c or TLS, which Envoy would refuse with
-# 403.
+# Matches every Upgrade value except "websocket" (RE2 has no negation). Envoy is told to
+# ignore these upgrades. Otherwise it would respond with 403 to Java's clients, which
+# offer an upgrade to h2c or TLS.
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
-# Selects the calls that use HTTP/1.1 between the two listeners, as PASSES_HTTP2_KEY
-# requires. The exceptions are gRPC, and non-ASCII URLs, which Envoy accepts only over
-# HTTP/2.
+# Selects the calls that use HTTP/1.1 between the two listeners, as the node metadata
+# PASSES_HTTP2_KEY requires. These are all calls except gRPC calls and calls with
+# non-ASCII URLs, which Envoy accepts only over HTTP/2.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -173,7 +174,7 @@ def bootstrap(settings: EnvoySettings) -> Document:
 
 
 def secrets(certificate: KeyPair) -> Document:
-    """Return the SDS file. Envoy reloads only certificates that such a file names."""
+    """Return the SDS file. Envoy reloads a certificate only if an SDS file names it."""
     pair = _files(certificate)
     return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=pair)]}
 
@@ -195,8 +196,8 @@ def _overload_manager(settings: EnvoySettings) -> Document:
             "triggers": [{"name": heap["name"], "threshold": {"value": fraction}}],
         }
         for action, fraction in _AT_HEAP_FRACTIONS.items()
-        # Only for a gateway. A sidecar loads the whole catalog, which alone could fill
-        # the heap.
+        # Only a gateway gets these overload actions. A sidecar loads the whole catalog,
+        # which alone could fill the heap.
         if settings.routes
     ]
     return {"resource_monitors": [connections, heap], "actions": actions}
@@ -349,8 +350,8 @@ def _http(
         upgrade_configs=[{"upgrade_type": "websocket"}],
         http_protocol_options={
             "ignore_http_11_upgrade": [{"safe_regex": {"regex": _NOT_WEBSOCKET}}],
-            # nginx and HAProxy's checks use HTTP/1.0 by default, the latter without a
-            # Host.
+            # nginx and HAProxy's checks use HTTP/1.0 by default. HAProxy's checks also
+            # send no Host header.
             "accept_http_10": True,
             "default_host_for_http_10": default_host,
             "allow_custom_methods": True,

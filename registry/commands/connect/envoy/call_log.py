@@ -30,7 +30,10 @@ _NOT_PASSED_ON = extension(
 
 
 def call_log(settings: EnvoySettings, service: str | None) -> list[Document]:
-    """Return a listener's logger, if one is wanted. ``service`` may be ``HOST``."""
+    """Return a listener's access logger, or an empty list without --access-log.
+
+    ``service`` is a name, or the ``HOST`` placeholder, which logs the Host header.
+    """
     if not settings.access_log:
         return []
     own = {"caller": settings.caller.replace("%", "%%"), "service": service}

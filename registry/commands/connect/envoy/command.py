@@ -194,7 +194,7 @@ def _authorization() -> str:
 
 
 def _authorities(file: str, setting: str) -> str:
-    """Return only the certificates, as the file may also hold a key."""
+    """Read a CA file, and return only its certificates, as it may also hold a key."""
     if not file:
         return ""
     authorities.trusting_setting(file, setting)
@@ -232,5 +232,8 @@ def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
 
 
 def _absolute(file: str) -> str:
-    """Do not resolve symbolic links, as a certificate renewal changes their targets."""
+    """Make a path absolute, but keep symbolic links.
+
+    Renewing a certificate changes the target of its link.
+    """
     return str(Path(file).absolute())

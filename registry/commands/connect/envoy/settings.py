@@ -61,8 +61,8 @@ class EnvoySettings:
     sds_file: str | None
     replicas: Replicas
     authorization: str = field(repr=False)
-    # CA certificates for the replicas and for instances. If empty, the system's are
-    # used.
+    # CA certificates for the replicas and for instances. If a field is empty, the
+    # system's CA certificates are used.
     ca_pem: str
     instance_ca_pem: str
     client_certificate: KeyPair | None

@@ -2,8 +2,9 @@
 
     follower --granted--> leader --lost--> follower --expiry passed: released--> ...
 
-The program may act as the leader until the expiry that it has read last. So the lead is
-released only after that time, or when all processes of the program are gone.
+The program may act as the leader until the expiry time that it last read from its role
+file. So the election's lock is released only after that time, or when all processes of
+the program are gone.
 """
 
 import asyncio
@@ -27,9 +28,11 @@ if TYPE_CHECKING:
     from registry.client.locking.contender import Contender
     from registry.client.locking.locks import Locks
 
-# With a shorter TTL, the expiry (rounded down to seconds) could pass between renewals.
+# With a shorter TTL, the expiry time in the role file (which is rounded down to whole
+# seconds) could pass between two renewals.
 MIN_TTL_S = 5.0
-# The pause after a refusal, or after a write of the role file has failed.
+# The pause before the next try, after the registry has refused our request for the
+# lock, or after a write of the role file has failed.
 RETRY_S = 5.0
 # The time from SIGTERM to SIGKILL for processes that a program leaves behind.
 LEFTOVERS_S = 2.0
@@ -47,9 +50,9 @@ class Terms:
 
 
 class Election:
-    """The candidacy of one program.
+    """Takes part in a service's leader election for one program.
 
-    - ``has_stopped_it``: the program was ended, because it had lost the lead.
+    ``has_stopped_it`` is True if we stopped the program because it lost the leadership.
     """
 
     def __init__(self, name: str, program: GuardedProgram, terms: Terms) -> None:
@@ -67,13 +70,13 @@ class Election:
         self._last_problem = ""
 
     async def run(self, locks: Locks, me: Registered) -> None:
-        """Take part in the election until the program ends, then release the lead."""
+        """Take part in the election until the program ends, then release the lock."""
         campaign = asyncio.create_task(self._campaign(locks, me))
         either: list[asyncio.Future[Any]] = [campaign, self._program.ended]
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            # The watchdog may have ended the program while this process was stopped.
+            # The watchdog may have killed the program while this process was suspended.
             if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
                 self.has_stopped_it = True
             campaign.cancel()
@@ -124,14 +127,14 @@ class Election:
         tell(f"this instance leads {self._name}, with the fence {lock.fence}")
         await self._lost.wait()
         # In a graceful shutdown, the instance is unlisted first and gets SIGTERM later.
-        # Losing the lead is expected then.
+        # Losing the leadership is expected in that case.
         is_leaving = DEPARTURES.holds_signal or self._has_got_sigterm()
         if not self._terms.stops_at_loss:
             if not is_leaving:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
-        # Wait for the drain only until the expiry, so that the program still has its
-        # time between SIGTERM and SIGKILL.
+        # Wait for the drain only until the leadership expires, so that the program
+        # still has its full time between SIGTERM and SIGKILL.
         if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())
         if not (is_leaving and self._has_got_sigterm()):
@@ -139,14 +142,15 @@ class Election:
             self._program.terminate()
             tell(f"{why_lost(lock)}; stopping {self._program.command[0]}")
         await self._program.end()
-        # Wait until ``run`` cancels this task and releases the lead.
+        # Wait until ``run`` cancels this task and releases the lock.
         await asyncio.Future()
 
     def _has_got_sigterm(self) -> bool:
         return signal.SIGTERM in self._program.received
 
     def _on_change(self, lock: Lock) -> None:
-        # Read the wall clock first, so that a pause here can only shorten the lead.
+        # Read the wall clock before the lock's remaining time. If this process pauses
+        # between the two reads, the expiry that we write is too early, never too late.
         at_s = time.time()
         valid_for_s = lock.valid_for_s
         if not valid_for_s:
@@ -169,7 +173,8 @@ class Election:
 
     def _step_down(self) -> None:
         if self._is_leader:
-            # If the write fails, the expiry in the file still ends the lead.
+            # If the write fails, the program still stops leading at the expiry time in
+            # the file.
             with suppress(OSError):
                 self._terms.file.write_follower()
             self._become(is_leader=False)

@@ -1,7 +1,7 @@
-"""Runs another of our commands in a fork of this process.
+"""Runs another `registry` command in a fork of this process.
 
-Both processes then share the pages of the modules that were imported before, which is
-more than half of their memory.
+Both processes then share the memory pages of the modules that were imported before the
+fork. These pages are more than half of each process's memory.
 """
 
 import gc
@@ -70,9 +70,10 @@ class Forked:
 
 
 def _keep_only(stdin: int, has_stdout: bool, kept: Sequence[int]) -> None:
-    """Point all other descriptors to /dev/null.
+    """Make all file descriptors that the child does not need point to /dev/null.
 
-    They are not closed, because inherited objects may close these numbers later.
+    We do not close them, because inherited Python objects may close the same numbers
+    later, when those could belong to other files.
     """
     os.dup2(stdin, 0)
     opened = [int(name) for name in os.listdir("/proc/self/fd")]

@@ -1,15 +1,16 @@
 """A program that must not outlive its lock, or this process.
 
     last renewal            two thirds of the TTL    five sixths    the whole TTL
-    |-----------------------|-- SIGTERM -------------|-- SIGKILL ---|-- it passes on
+    |-----------------------|-- SIGTERM -------------|-- SIGKILL ---|-- lock is free
 
 The program has a process group of its own, so that signals reach its children. Without
-a terminal it has a session of its own, too. A watchdog sends the SIGKILL if this
-process is killed, stopped or hung. If both are killed, ``tripwires`` send it.
+a terminal, it also has a session of its own. A watchdog process sends the SIGKILL if
+this process is killed, stopped or hung. If both this process and the watchdog are
+killed, the kernel sends the SIGKILL (see the module ``tripwires``).
 
 Ctrl-Z is refused, as a stopped supervisor cannot renew the lock. When the program uses
-the terminal, the kernel stops it with SIGTTIN or SIGTTOU. We then give it the terminal,
-and let it continue.
+the terminal from the background, the kernel stops it with SIGTTIN or SIGTTOU. We then
+give the program the terminal, and let it continue.
 """
 
 import asyncio
@@ -49,11 +50,13 @@ from registry.support.wording.visible import visible
 # The exit code after the loss of a lock. 75 means "the lock is held".
 LOST = 76
 KILL_SHARE = 5 / 6
-# How long processes may take to end after SIGKILL: the rest of the longest TTL.
+# How long we wait for processes to exit after SIGKILL. It is the last sixth of the
+# longest TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_POLL_S, POLL_S = 0.005, 0.25
-# How often to look for new process groups of the program, which need tripwires.
+# How often to look for new process groups of the program. Each group needs a
+# ``Tripwire``, which kills it if this process dies.
 NEW_GROUPS_S = 0.5
 ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
 _BY_CTRL_C = exit_code(-signal.SIGINT)
@@ -70,15 +73,16 @@ def why_lost(lock: Lock) -> str:
 
 
 def _is_not_about_a_loss(record: logging.LogRecord) -> bool:
-    """Drop the library's log of a lost lock, as the commands print their own."""
+    """Filter out the library's log line about a lost lock: commands print their own."""
     return not record.getMessage().startswith("The work must stop")
 
 
 class GuardedProgram(Program):
-    """A program none of whose processes outlives the ``async with`` block.
+    """A program whose processes all end before the ``async with`` block does.
 
     - ``interrupted``: a signal has asked this process to end. See ``catch_signals``.
-    - ``has_kept_ctrl_c``: Ctrl-C has ended the program, and has not reached our group.
+    - ``has_kept_ctrl_c``: Ctrl-C has ended the program, but the terminal did not send
+      SIGINT to our process group.
     - ``has_survivors``: a process survived SIGKILL, so the lock must not be released.
     """
 
@@ -89,10 +93,10 @@ class GuardedProgram(Program):
         to_all: Collection[int],
         folders: Sequence[str] = (),
     ) -> None:
-        """Make a program; ``start`` starts it.
+        """Prepare the program, but do not start it yet.
 
-        - ``to_all``: the signals that are passed on to all of its processes.
-        - ``folders``: the watchdog removes them at the end.
+        - ``to_all``: the signals that are forwarded to all of the program's processes.
+        - ``folders``: temporary folders, which the watchdog removes when we exit.
         """
         super().__init__(command)
         self.interrupted = asyncio.Event()
@@ -102,7 +106,8 @@ class GuardedProgram(Program):
         self._to_all = to_all
         self._folders = folders
         self._ending: list[int] = []
-        # The id of its process group; 0 before the start, and once the group is gone.
+        # The id of the program's process group. It is 0 before the program starts, and
+        # once the group is gone.
         self._group = 0
         self._is_terminated = False
         self._kill_at_s = math.inf
@@ -139,7 +144,8 @@ class GuardedProgram(Program):
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
-        # The program's other groups can be found only if it has its own session.
+        # The program's other process groups can be found only if it has its own
+        # session, which it has only without a terminal.
         if self._terminal is None:
             self._wire_groups(FIRST_POLL_S)
         return True
@@ -152,9 +158,9 @@ class GuardedProgram(Program):
         return False
 
     def bind_to(self, lock: Lock) -> None:
-        """Set the deadline to kill the program before the lock expires.
+        """Set the deadline at which the program is killed, before the lock expires.
 
-        Call this at each renewal.
+        Call this each time the lock is renewed.
         """
         self._kill_at_s = now_s() + lock.ttl_s * KILL_SHARE - lock.age_s
         self._tell_watchdog(f"until {self._kill_at_s}")
@@ -212,8 +218,8 @@ class GuardedProgram(Program):
 
     def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
         die_with_parent = _parent_death_signal()
-        # The group has no id yet, so use 0. If the start fails, ``_forget_group``
-        # removes it.
+        # The process group has no id yet, so store its tripwire under 0. If the start
+        # fails, ``_forget_group`` removes the tripwire.
         wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
@@ -303,8 +309,8 @@ class GuardedProgram(Program):
     def _leave_foreground(self, group: int, status: int) -> None:
         if self._terminal is not None and self._terminal.was_lent:
             self._terminal.take_back(group)
-            # Ctrl-C went only to the program. Record it, so the exit does not count as
-            # a crash.
+            # The terminal sent Ctrl-C only to the program, not to us. Record the
+            # signal, so that the program's exit does not count as a crash.
             by_ctrl_c = exit_code(os.waitstatus_to_exitcode(status)) == _BY_CTRL_C
             if by_ctrl_c and signal.SIGINT not in self.received:
                 self.received.add(signal.SIGINT)

@@ -1,13 +1,13 @@
-"""The proxy of `registry run --proxy`.
+"""Runs the proxy of `registry run --proxy`.
 
-It has a process of its own, so that its load cannot delay a heartbeat or a renewal.
-`run` keeps the listening socket, so calls wait there while a proxy is started again.
+The proxy has a process of its own, so that its load cannot delay a heartbeat or a lock
+renewal. `run` keeps the listening socket open, so calls queue there while a proxy is
+restarted. The first proxy is a fork, which saves memory. A restarted proxy is a new
+process, because `run` has threads by then and cannot fork safely.
 
-The first proxy is a fork, which saves memory. Later ones are new processes, as `run`
-has threads by then.
-
-The proxy's stdin is a socket to `run`, the *link*. The proxy writes one byte to it when
-it is listening. When the link closes, each process knows that the other has exited.
+The proxy's stdin is a socket to `run`, called the *link*. The proxy writes one byte to
+the link when it is listening. When the link closes, each process knows that the other
+has exited.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from registry.commands.module_command import module_command
 PROXY_SETTING = "SERVICE_REGISTRY_PROXY"
 _ACCESS_LOG_SETTING = f"{PROXY_SETTING}_ACCESS_LOG"
 START_AGAIN_S = 0.5
-# How long a stopping proxy has until it is killed.
+# How long we wait for the proxy to stop before we kill it.
 END_S = 5.0
 _STDERR = 2
 _NOT_STARTED = "the program was not started, as its proxy failed"
@@ -39,7 +39,8 @@ _Process = Forked | subprocess.Popen[bytes]
 def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that keep calls to our proxy away from an ``http_proxy``.
 
-    Programs differ in which spelling they prefer, so each spelling keeps its hosts.
+    Some programs read ``no_proxy``, and others ``NO_PROXY``. So both variables are set,
+    and each keeps the hosts that it had.
 
     >>> no_proxy_settings({"http_proxy": "x", "NO_PROXY": "db"})
     {'no_proxy': 'db,127.0.0.1', 'NO_PROXY': 'db,127.0.0.1'}
@@ -111,7 +112,10 @@ class OwnProxy:
                 tell(f"the proxy cannot be run: {error}")
 
     def _start(self, *, is_fork: bool) -> tuple[_Process, socket.socket]:
-        """Return a new proxy, and our end of its link."""
+        """Start a proxy.
+
+        Return its process, and our end of the socket that is its stdin.
+        """
         link, theirs = socket.socketpair()
         with theirs, ExitStack() as stack:
             descriptors = [self._listener.fileno()]

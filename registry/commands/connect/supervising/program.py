@@ -18,7 +18,7 @@ FORWARDED_SIGNALS = (
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 # After one of these signals, the program's exit counts as orderly, whatever its code.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-# The exit codes that shells use for these cases.
+# The exit codes that shells use. A signal's number is added to KILLED.
 NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 
 
@@ -48,8 +48,12 @@ class Program:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self, environ: Mapping[str, str]) -> bool:
-        """Start the program. On failure, print why and set a shell's exit code."""
-        # Set this before the start: while SIGCHLD is ignored, exit codes are discarded.
+        """Start the program.
+
+        On failure, print why, and set the exit code as a shell would.
+        """
+        # Install this handler before the program starts: while SIGCHLD is ignored, the
+        # kernel discards exit codes.
         self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         try:
             self._process = self._spawn(environ)

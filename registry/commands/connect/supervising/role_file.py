@@ -19,7 +19,10 @@ ROLE_FILE_SETTING = "SERVICE_REGISTRY_ROLE_FILE"
 
 
 class RoleFile:
-    """Each write replaces the whole file, or raises OSError and changes nothing."""
+    """The role file.
+
+    A write replaces it whole, or raises OSError and changes nothing.
+    """
 
     def __init__(self, path: Path, *, is_temporary: bool) -> None:
         self.path = path
@@ -32,7 +35,7 @@ class RoleFile:
     def write_follower(self) -> None:
         """Write the follower role.
 
-        If that fails (full disk), try to remove the file.
+        If that fails, as on a full disk, try to remove the file.
         """
         try:
             self._write("follower 0 0\n")

@@ -31,7 +31,7 @@ class Terminal:
         return False
 
     def take_back(self, group: int) -> None:
-        """Return to the foreground, unless a shell has taken it meanwhile."""
+        """Take the terminal back, unless a shell has taken it meanwhile."""
         with suppress(OSError):
             user = os.tcgetpgrp(self._descriptor)
             if user == group or not groups_of(user):

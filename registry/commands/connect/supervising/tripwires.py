@@ -1,9 +1,10 @@
 """Makes Linux kill process groups when this process ends, even without a watchdog.
 
-When one end of a pipe closes, the kernel signals the owner of the other end. This
-process holds both ends, a process group owns both, and the signal is SIGKILL. So the
-order in which they close does not matter, and the program inherits nothing that it
-could close.
+A tripwire is a pipe. When one end of a pipe closes, the kernel sends a signal to the
+owner (F_SETOWN) of the other end. This process holds both ends open, the program's
+process group is the owner of both ends, and the signal is set to SIGKILL. So it does
+not matter which end closes first when this process dies, and the program inherits no
+descriptor that it could close.
 """
 
 import fcntl
@@ -12,8 +13,8 @@ import signal
 import sys
 from contextlib import suppress
 
-# The maximum number of tripwires, as each takes two file descriptors. Only the watchdog
-# covers any further groups.
+# The maximum number of tripwires, as each takes two file descriptors. Process groups
+# beyond this number are killed only by the watchdog.
 MAX_GROUPS = 100
 
 
@@ -46,6 +47,7 @@ def follow_groups(wires: dict[int, Tripwire], groups: set[int]) -> None:
     for group in wires.keys() - groups:
         wires.pop(group).remove()
     for group in sorted(groups - wires.keys())[: MAX_GROUPS - len(wires)]:
-        with suppress(OSError):  # Without a free descriptor, the next call tries again.
+        # If no file descriptor is free, the next call tries again.
+        with suppress(OSError):
             wires[group] = Tripwire()
             wires[group].arm(group)

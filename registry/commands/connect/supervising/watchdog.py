@@ -2,15 +2,15 @@
 
     watchdog.py PID SECONDS [FOLDER...]
 
-Its supervisor changes the first two arguments by lines on a pipe:
+The supervisor can update the first two arguments by writing these lines to our stdin:
 
-    program PID     the program to watch; 0: it is gone
-    until SECONDS   kill the program at this time of ``now_s``; inf: never
+    program PID     the program to watch, or 0 if the program is gone
+    until SECONDS   kill the program when ``now_s`` reaches this value ("inf" for never)
 
-When the pipe closes, the supervisor has ended, perhaps by SIGKILL. The watchdog then
+When that pipe closes, the supervisor has ended, perhaps by SIGKILL. The watchdog then
 kills the program, and removes the folders.
 
-It runs as a script, and may import only the standard library.
+This module runs as a script, and may import only the standard library.
 """
 
 import math
@@ -35,8 +35,9 @@ def now_s() -> float:
 def groups_of(pid: int) -> set[int]:
     """Return the process groups of a program that still have a living process.
 
-    These are its own group, and on Linux the others in its session: `timeout` and some
-    shells make new ones. Zombies do not count, as not every PID 1 reaps them.
+    These are the program's own group and, on Linux, the other groups in its session, as
+    `timeout` and some shells create new groups. Zombies do not count as living, because
+    not every PID 1 reaps them.
     """
     living, dead = set[int](), set[int]()
     for _, _, group, is_alive in _members(pid):
@@ -59,7 +60,7 @@ def signal_all(pid: int, number: int) -> None:
 
 
 def _members(pid: int) -> list[tuple[int, str, int, bool]]:
-    """Return the id, name and group of a program's processes, and if each is alive."""
+    """Return (pid, name, process group, is alive) for each process of a program."""
     found = []
     for one in _processes():
         with suppress(OSError, IndexError):

@@ -1,4 +1,4 @@
-"""The group `registry sync`, and its commands that look at syncs or change one."""
+"""The group `registry sync`, and its subcommands that list or change syncs."""
 
 import click
 
@@ -128,8 +128,8 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
     answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
     if answer.refusal.code == NotFound.code:
-        # Hide an older replica's 404, whose hint names the path that removes the whole
-        # sync.
+        # Do not show an older replica's 404 response. Its hint suggests a path that
+        # would remove the whole sync.
         raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
     if answer.status == NotFound.status:
         raise CommandFailed(answer.problem(), answer.document())

@@ -20,7 +20,8 @@ from registry.support.names.remote_names import (
 )
 from registry.sync.errors import UnusableSetting
 
-# The patterns of --service are sent in each URL, which is limited to 8 KiB.
+# The maximum total length of the --service patterns. They are sent in each URL, and a
+# URL is limited to 8 KiB.
 MAX_SERVICES_CHARS = 4_096
 
 

@@ -1,4 +1,4 @@
-"""`--once` and `--dry-run`: one round of the reconciler, and a report for the user."""
+"""`--once` and `--dry-run`: reconcile a single time, and print a report."""
 
 import asyncio
 from collections import Counter

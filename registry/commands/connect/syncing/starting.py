@@ -22,7 +22,8 @@ from registry.sync.errors import UnusableSetting
 if TYPE_CHECKING:
     from registry.sync.source import Source
 
-# Four heartbeats fit into the shortest TTL, and a standby has time to take over.
+# The shortest --ttl. It leaves time for four heartbeats, and for a standby sync to take
+# over.
 MIN_TTL_S = 20.0
 _TTL_HELP = "How long the copies stay after this command has exited."
 

@@ -18,7 +18,10 @@ REUSED_ADDRESS = "reused_address"
 
 
 def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Report the client errors that replicas have counted. ``named`` is --url."""
+    """Report the client errors that replicas have counted.
+
+    ``named`` holds the addresses in --url.
+    """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/refusals?limit=1", token)
     troubles: list[ClientTrouble] = []

@@ -10,8 +10,9 @@ from registry.wire.advice import OTHER_CLUSTER, finding
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 
-# The id of a restored cluster: a checksum of its first state, other digits, and where
-# its log begins. Older versions wrote random digits instead of the checksum.
+# Matches the id of a restored cluster: a checksum of the restored state, eight more
+# digits, and the index at which its log begins. Older versions wrote random digits
+# instead of the checksum.
 _RESTORED = re.compile(r"([0-9a-f]{8})[0-9a-f]{8}-[0-9a-f]+")
 # What a pod of a StatefulSet advertises: NAME-0.HEADLESS-SERVICE.NAMESPACE.svc.
 _POD_URL = re.compile(
@@ -80,11 +81,11 @@ def _members_alone(state: ClusterState) -> Iterator[Finding]:
 
 
 def histories(state: ClusterState) -> Iterator[Finding]:
-    """Report replicas with a diverged log that we could not ask directly.
+    """Report replicas whose log has diverged, and that we could not ask directly.
 
-    Only the side without a leader reports this in ``degraded``. The leader's side
-    refuses such a replica before learning its address, so we can ask it only if --url
-    names it.
+    When logs diverge, only the side without a leader reports it in ``degraded``. The
+    leader's side refuses a diverged replica before learning its address. So we can ask
+    that replica only if --url names it.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
         return  # `complaints` reports this case.
@@ -101,7 +102,7 @@ def histories(state: ClusterState) -> Iterator[Finding]:
 
 
 def _without(conflicts: dict[str, set[str]], gone: list[str]) -> dict[str, set[str]]:
-    """Return the conflicts that are left when these replicas are emptied."""
+    """Return the conflicts that remain if the replicas in ``gone`` are emptied."""
     left = {one: conflicts[one] - {*gone} for one in conflicts if one not in gone}
     return {one: others for one, others in left.items() if others}
 
@@ -119,8 +120,8 @@ def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
 def in_use(state: ClusterState) -> set[str]:
     """Return the replicas of the cluster that has a leader.
 
-    Only their data is certainly in use. Without a leader, the replica that the others
-    refuse may hold the only copy of the catalog.
+    Only their data is certainly in use. If there is no leader, a replica that the
+    others refuse may hold the only copy of the catalog.
     """
     led = {
         status.cluster_id
@@ -136,9 +137,10 @@ def in_use(state: ClusterState) -> set[str]:
 def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]]:
     """Yield each group of replicas that hold the same restored state, unchanged.
 
-    ``conflicts`` are the replicas that refuse each other. Term 0 means that their
-    clusters had no election, so nothing was written since the restore. Then one copy
-    can replace the others, whatever the remaining replicas hold.
+    ``conflicts`` are the replicas that refuse each other. A replica in Raft term 0 has
+    had no election, so nothing was written since its restore. It is then safe to keep
+    one replica of a group and to empty the others, whatever the replicas outside the
+    group hold.
     """
     same: dict[str, list[str]] = {}
     for status in state.statuses:
@@ -175,7 +177,11 @@ def _is_just_restored(state: ClusterState, node_id: str) -> bool:
 
 
 def _restored_beside(node_id: str, running: list[str]) -> Finding:
-    """Let the operator choose a side: the running cluster may have started empty."""
+    """Report a restored replica that a running cluster refuses.
+
+    The operator must choose which side to keep, as the running cluster may have started
+    empty.
+    """
     others = in_words(running)
     text = f"a state was restored on {node_id}, but another cluster runs on {others}"
     text = f"{text}, and refuses it"

@@ -1,9 +1,9 @@
 """`registry doctor`: looks at all replicas, says what is wrong and what to do.
 
-To add a finding, write a check for it in a module of this folder, and add that to
+To add a finding, write a check for it in a module of this folder, and add the check to
 CHECKS. A rule about a single replica belongs in `registry.diagnosis.replica_rules`, so
-that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
-``degraded``, add a row to COMPLAINTS in `registry.wire.advice` instead. All advice
+that `GET /cluster` also uses it. If replicas report the problem themselves, by a code
+in ``degraded``, add a row to COMPLAINTS in `registry.wire.advice` instead. All advice
 is in that module, too.
 
 Services are judged separately, in `outages` and `services` of this folder.
@@ -189,8 +189,8 @@ def _lines(
     beyond |= {condition.BACKUPS_STOPPED, condition.BEHIND_SIDECAR}
     beyond |= {clients.REUSED_ADDRESS, *read_replicas.NOTES}
     first, last = list(report.notes()), list(services.notes)
-    # Skip this note if ``services`` already has one that says that their state is
-    # unknown.
+    # Skip this note if ``services.notes`` already says that the state of the services
+    # is unknown.
     if report.unknown and services.count is not None:
         last.append(ServiceNote("outages_unknown", report.unknown))
     if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):
@@ -239,8 +239,8 @@ def unchecked(state: ClusterState) -> list[str]:
 def findings_of(state: ClusterState, uses: limits.Uses | None = None) -> list[Finding]:
     """Return all findings, the worst first. Findings about limits come last."""
     of_limits = list(limits.filling(state, uses or {}))
-    # If a limit has a finding, drop the replica's own, less detailed complaint about
-    # it.
+    # If we have a finding about a limit, drop the replica's own complaint about that
+    # limit, which has less detail.
     said = {_subject(one) for one in of_limits}
     found = (finding for check in CHECKS for finding in check(state))
     return [one for one in found if _subject(one) not in said] + of_limits

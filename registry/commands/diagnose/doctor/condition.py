@@ -1,6 +1,6 @@
 """Checks the replicas that respond: lag, complaints, disks, clocks and versions.
 
-`replica_rules` has the rules about a single replica, which `GET /cluster` shares.
+`replica_rules` has the rules about a single replica, which `GET /cluster` also uses.
 """
 
 from collections.abc import Iterator
@@ -27,7 +27,8 @@ from registry.wire.versions import NONE_YET
 
 BACKUPS_STOPPED, BEHIND_SIDECAR = "backups_stopped", "behind_sidecar"
 SKEW_S = 1.0
-# A replica counts as throttled if it hits its CPU limit this share of the time.
+# A replica counts as throttled if it hits its CPU limit for at least this fraction of
+# the time.
 THROTTLED_SHARE = 0.2
 
 # The waiting codes of a replica that cannot catch up because too few replicas run.
@@ -85,10 +86,11 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
 
 
 def unreported(state: ClusterState) -> Iterator[Finding]:
-    """Report values that a replica omits: it is too old, or cannot read its disk.
+    """Report values that a replica omits because it is too old or cannot read its disk.
 
-    While versions differ, `versions` gives the advice. A missing inode count is not a
-    finding: 0.1.0 never reports it, and upgrade scripts require a clean `doctor` first.
+    If the replicas run different versions, an old replica is skipped here, as the check
+    `versions` gives the advice. A missing inode count is not a finding: 0.1.0 never
+    reports it, and upgrade scripts require `doctor` to pass before they start.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}
@@ -211,7 +213,7 @@ def versions(state: ClusterState) -> Iterator[Finding]:
     elif len(ids) > 1 or not state.is_complete:
         return  # Do not advise finalizing, as some replicas may have another version.
     elif any(r.status and r.status.schema < understood for r in state.readers):
-        return  # A read replica is still older, and has a note of its own.
+        return  # A read replica is still older, which a separate note reports.
     elif state.leader and 0 < written < understood:
         text = "all replicas are upgraded, but new features wait until you finalize"
         yield finding("upgrade_pending", text)

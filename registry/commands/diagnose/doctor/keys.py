@@ -39,12 +39,16 @@ def open_keys(state: ClusterState) -> Iterator[Finding]:
 
 
 def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Report the oldest sessions that cannot expire. ``named`` are the user's URLs."""
+    """Report the oldest sessions that cannot expire.
+
+    ``named`` holds the addresses in --url.
+    """
     usage, urls = _usage(state), current_urls(state, named)
     if usage is None or not usage.endless_sessions:
         return
     sessions: list[KeySession] = []
-    # Ignore errors: other findings report unwell replicas, and we still have the count.
+    # Ignore errors: other findings report replicas that fail, and we can still report
+    # the number of sessions.
     with suppress(CommandFailed):
         if urls:
             path = path_of("sessions", endless="true", limit=MAX_SHOWN)

@@ -18,8 +18,8 @@ from registry.wire.limits import LEAK_SHARE, LimitUse
 
 # These findings are notes. Only a limit that is reached is a problem.
 CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
-# The key store counts as full at this share, as large values are refused before its
-# limit is reached.
+# The key store counts as full at this fraction of its limit, as large values are
+# refused before the limit is reached.
 KEYS_FULL_SHARE = 0.99
 CONNECTIONS_LOW = "connections_low"
 
@@ -31,7 +31,7 @@ _SETTINGS = ("drains", "expectations", "policies")
 # Limits on replicated state, shared by the cluster. All others are per replica.
 _OF_CLUSTER = {*_CODES, *_IN_BYTES, *_SETTINGS, "registrations", "services", "syncs"}
 
-# The usage of each limit, by node id.
+# Maps a replica's node id to its usage of each limit.
 Uses = Mapping[str, Sequence[LimitUse]]
 
 
@@ -49,7 +49,10 @@ def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
 
 
 def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
-    """Report each limit that is 80 % full or more; a cluster-wide one only once."""
+    """Report each limit that is at least 80 % used.
+
+    Report a cluster-wide limit once.
+    """
     newest = max((status.index for status in state.all_statuses), default=0)
     rows = [
         (status, use)
@@ -63,7 +66,8 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
         _, first = reported.setdefault((where, use.limit), (status, use))
-        # Prefer a replica that has seen the leak grow to one that has restarted since.
+        # Prefer the report of a replica that has seen the usage grow like a leak. A
+        # replica that has restarted since has not seen that growth.
         if use.looks_like_leak and not first.looks_like_leak:
             reported[where, use.limit] = status, use
     for (where, _), (status, use) in reported.items():

@@ -1,6 +1,7 @@
-"""Reports troubled services, lookups of unknown names, and clusters of failures.
+"""Reports troubled services, lookups of unknown names, and failures in one place.
 
-The doctor shows these first. They do not change its exit code.
+The place can be a host or a zone. The doctor shows these notes first. They do not
+change its exit code.
 """
 
 import shlex
@@ -56,12 +57,12 @@ class OutageReport:
     failures: JsonAnswer | None = None
     # The states of services; None if they are unknown, as with an older replica.
     states: HealthList | None = None
-    # The bodies from which ``outages`` and ``states`` were read.
+    # The JSON bodies from which ``outages`` and ``states`` were parsed, by field name.
     sent: dict[str, object] = field(default_factory=dict)
 
     @property
     def troubled(self) -> set[str]:
-        """The services that the notes report."""
+        """The names of the services that ``notes`` reports as troubled."""
         if self.states is None:
             return set(self.outages.names if self.outages else ())
         return {one.service_name for one in self.states.services if one.problems}

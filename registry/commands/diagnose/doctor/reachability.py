@@ -31,7 +31,8 @@ NO_ANSWER = reasons.reason(TimeoutError())
 # writes, so the doctor must not advise emptying one.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
-# For each setting that would give us access: what we lack, and the advice.
+# Maps each setting that would give us access to two texts: what we lack, and the
+# advice.
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
@@ -56,7 +57,8 @@ LACKING = {
 
 def no_leader(state: ClusterState) -> Iterator[Finding]:
     """Explain why there is no leader."""
-    # There may be no members at all: a read replica that never had a feeder knows none.
+    # The list of members can be empty, as a read replica that never had a feeder knows
+    # no members.
     if state.leader is not None or not state.replicas:
         return
     total, down = len(state.replicas), not_running(state)
@@ -170,15 +172,16 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
     if not any(".svc." in f"{host}." for host in hosts):
         return ""
     advice = ADVICE["pod_down"].format(node_id=node_id)
-    # Mention replacing the volume only if there is a leader. Otherwise it may hold the
-    # only copy of some writes.
+    # Mention replacing the volume only if there is a leader. Otherwise the volume may
+    # hold the only copy of some writes.
     return f"{advice}. {ADVICE['volume_lost']}" if state.leader else advice
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return each peer's ``greeted``: has this replica connected since it started?
+    """Return, as each peer sees it, whether this replica has connected to that peer.
 
-    Older versions do not report this, which gives UNSET.
+    Only connections since the peer's start count. An older peer does not report this,
+    which gives UNSET.
     """
     return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
 
@@ -186,7 +189,8 @@ def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
     """True if this replica's disk may have writes that the others lack.
 
-    The peers may have started on old disks, and none has met this replica since.
+    The peers may have started on old disks, and this replica has not connected to any
+    of them since.
     """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
@@ -248,7 +252,8 @@ def non_members(state: ClusterState) -> Iterator[Finding]:
     """Report replicas that run but are not members: not yet added, or removed."""
     members = [one.node_id for one in state.seen_by_leader]
     refused = {one for status in state.statuses for one in status.non_members}
-    # Leave a member that has never been seen out of the advice: its id may be mistyped.
+    # The advice lists the members to keep. Leave out a member that has never connected,
+    # as its id may be mistyped.
     known = [one.node_id for one in state.seen_by_leader if one.votes or one.greeted]
     if members and (waiting := sorted(refused - {*members})):
         verb = (
@@ -270,7 +275,7 @@ def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
 
 
 def _unauthenticated(state: ClusterState) -> set[str]:
-    """Return the replicas that run, but that a peer refuses for their key."""
+    """Return the replicas that run, but whose Raft key or certificate is refused."""
     return {member.node_id for _, member in state.views if _is_unauthenticated(member)}
 
 
@@ -334,8 +339,8 @@ def duplicates(state: ClusterState) -> Iterator[Finding]:
     """
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
-        # If the member is not connected, the replica that we asked is itself the
-        # duplicate. It reports that itself: see `complaints`.
+        # If the member is not connected, the replica that we asked is the duplicate.
+        # That replica reports the problem itself: see `complaints`.
         if member.connected and DUPLICATE in member.trouble_codes:
             refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
@@ -374,14 +379,14 @@ def links(state: ClusterState) -> Iterator[Finding]:
 def strays(state: ClusterState) -> Iterator[Finding]:
     """Report addresses in --url that do not respond, and belong to no member.
 
-    They are not reported while a member fails to respond, as one of them may be a
-    second address of that member.
+    Nothing is reported while a member fails to respond, because such an address may be
+    a second address of that member.
     """
     if not state.is_complete:
         return
     for one in state.strays:
         text = f"{one.url} is no member's address, and was not checked: {one.reason}"
-        if state.readers:  # It may be a read replica that has gone.
+        if state.readers:  # The address may belong to a read replica that has gone.
             yield Finding(READER_NOT_ASKED, text)
         else:
             yield finding("stray_address", text)

@@ -1,4 +1,7 @@
-"""Checks the read replicas. Findings are only notes, unless none has a feeder."""
+"""Checks the read replicas.
+
+The findings are only notes, unless no read replica has a feeder.
+"""
 
 from collections.abc import Iterator
 
@@ -31,7 +34,10 @@ def none_fed(state: ClusterState) -> Iterator[Finding]:
 
 
 def notes(state: ClusterState) -> Iterator[Finding]:
-    """Report each read replica's own findings, or else another replica's about it."""
+    """Report each read replica's findings.
+
+    If a read replica did not respond, use what another replica reports about it.
+    """
     for reader in state.readers:
         name = reader.node_id
         witnesses = (

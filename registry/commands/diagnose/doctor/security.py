@@ -127,11 +127,11 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Report snapshots that, without the ``backup`` permission, expose or omit data.
+    """Report snapshot problems that arise if no token has `backup`.
 
-    Such snapshots can show the secrets of checks, and have no keys. Unlike the other
-    checks, this one sends its own requests, as each replica has its own tokens file.
-    ``named`` are the addresses in --url.
+    The snapshots can then expose the secrets of health checks, and they lack the
+    key-value store. Unlike the other checks, this one sends its own requests, as each
+    replica has its own tokens file. ``named`` holds the addresses in --url.
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)

@@ -32,7 +32,8 @@ from registry.wire.instances import ServiceCounts
 from registry.wire.machines import Machines
 from registry.wire.routing import Breakers
 
-# How many services are looked at one by one, and how many of those are described.
+# At most MAX_EXAMINED services are queried one by one, and at most MAX_DESCRIBED of
+# them get a detail line.
 MAX_EXAMINED = 20
 MAX_DESCRIBED = 5
 # How many more services are named without details.
@@ -41,7 +42,8 @@ MAX_NAMED = 10
 MAX_LISTED = 100
 MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
-# Statuses that are probably not intended are the most urgent.
+# The sort order of statuses: a higher number is more urgent, as that status is less
+# likely to be intended.
 URGENCY = {Status.UNHEALTHY: 3, Status.STARTING: 2, Status.DRAINING: 1}
 
 
@@ -79,8 +81,8 @@ def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
         if replica.url and replica.status is not None
         if replica.status.hears_leader and replica.status.caught_up
     ]
-    # Prefer the user's URLs: the local replica can be reached by its socket, without a
-    # token.
+    # Prefer the user's URLs: for the local replica, such a URL leads to its admin
+    # socket, which needs no token.
     return sorted(current, key=lambda url: url not in named)
 
 
@@ -171,7 +173,8 @@ def _all_ejected(
 ) -> Iterator[ServiceNote]:
     """Report services whose healthy instances are all ejected by their breakers."""
     cut_off = Counter(one.service for one in breakers.breakers if one.state in CUT_OFF)
-    # This count includes breakers of unhealthy instances, so examine each suspect.
+    # ``cut_off`` also counts the breakers of unhealthy instances, so it only gives
+    # suspects. Each suspect is then queried to confirm it.
     suspects = [
         name for name, cut in cut_off.items() if 0 < healthy.get(name, 0) <= cut
     ]
@@ -201,9 +204,9 @@ def _machines(urls: list[str]) -> Iterator[ServiceNote]:
 
 
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
-    """Look at the first few of these services; stop when a request fails.
+    """Get the state of the first few of these services. Stop when a request fails.
 
-    The others are named without details.
+    The caller names the remaining services without details.
     """
     with suppress(CommandFailed):
         for name in names[:MAX_EXAMINED]:

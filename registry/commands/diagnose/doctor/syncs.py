@@ -25,7 +25,10 @@ MAX_SHOWN = 5
 
 
 def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Get the syncs' findings from an up-to-date replica. ``named`` is from --url."""
+    """Get the syncs' findings from an up-to-date replica.
+
+    ``named`` holds the addresses in --url.
+    """
     urls = current_urls(state, named)
     try:
         syncs = read_as(ask_pages(urls, "syncs"), list[Sync]) if urls else []
@@ -34,8 +37,8 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
         yield Finding(UNKNOWN, f"it is unknown how the syncs are: {reason}")
         return
     except CommandFailed:
-        # Older replicas have no syncs. A missing permission is reported by the
-        # services' note.
+        # Either the replica is too old to have syncs, or the token lacks a permission.
+        # The note about services already reports a missing permission.
         return
     if links := [one for one in syncs if is_remote(one.name)]:
         for link in links:

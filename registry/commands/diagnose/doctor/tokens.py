@@ -11,7 +11,7 @@ from registry.wire.findings import Finding
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:
-    """Report restored tokens, used tokens that expire, and a nearly full store."""
+    """Report restored tokens, expiring tokens in use, and a nearly full store."""
     if (usage := usage_of(state)) is None:
         return
     if usage.needs_review:

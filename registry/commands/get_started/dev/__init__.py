@@ -1,4 +1,4 @@
-"""`registry dev`: a local cluster, with tokens and TLS or with a demo on request."""
+"""`registry dev`: a local cluster, optionally with tokens and TLS, or with a demo."""
 
 from registry.commands.get_started.dev.command import dev
 

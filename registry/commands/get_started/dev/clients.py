@@ -31,7 +31,7 @@ _PIECE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class ClientSetup:
-    """The settings of a client. The token itself is never among them."""
+    """The environment variables of a client. They never contain the token itself."""
 
     settings: Mapping[str, str]
     # Variables that the user has set, and that would misdirect a client. They get
@@ -89,7 +89,8 @@ def _folder_of_command() -> Path | None:
 
 def shell_word(text: str | Path) -> str:
     """Quote a text for a shell. A path in the home folder begins with ``~``."""
-    # The path is outside the home folder, or there is no home folder.
+    # These errors mean that the path is outside the home folder, or that there is no
+    # home folder.
     with suppress(ValueError, RuntimeError):
         return f"~/{shlex.quote(str(Path(text).relative_to(Path.home())))}"
     return shlex.quote(str(text))

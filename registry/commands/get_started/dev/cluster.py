@@ -40,8 +40,8 @@ INHERITED_SETTINGS = (
     "request_deadline_seconds",
     "consul.agent_per_machine",
 )
-# Marker files identify a data folder as ours. USERS maps each to the command that makes
-# it.
+# A marker file identifies a data folder as ours. USERS maps each marker to the command
+# that creates it.
 MARKER, DEMO_MARKER = "registry-dev", "registry-demo"
 USERS = {MARKER: "registry dev", DEMO_MARKER: "registry dev --demo"}
 # A log above this size is rotated to NAME.log.old at the next start.
@@ -50,12 +50,12 @@ LOG_TAIL_BYTES = 64 * 1024
 
 
 class DevDirectory:
-    """``<path>/<id>/`` for the data of each member, ``<path>/<id>.log`` for its log.
+    """The data folder, with a subfolder ``ID/`` and a log ``ID.log`` for each replica.
 
     Because `--fresh` deletes data, a folder must be empty or have our marker file, and
-    only files that we create are removed. A lock keeps a second `registry dev` out of
-    the same data. The demo deletes its catalog, so it has a marker of its own, and
-    refuses the folder of a plain `registry dev`.
+    only files that we create are removed. A lock keeps a second `registry dev` from
+    using the same data. The demo deletes its catalog, so it has a marker of its own,
+    and refuses the folder of a plain `registry dev`.
     """
 
     def __init__(
@@ -76,7 +76,7 @@ class DevDirectory:
         return self.path / f"{node_id}.log"
 
     def open(self, *, fresh: bool) -> None:
-        """Make, mark and lock the folder. Raises CommandFailed."""
+        """Create the folder and its marker file, and lock it. Raises CommandFailed."""
         try:
             self.path.mkdir(parents=True, exist_ok=True)
             marker = self.path / self._marker
@@ -164,7 +164,10 @@ class DevReplica:
 
     @property
     def certified_as(self) -> str:
-        """The name of its certificate. All read replicas share one."""
+        """The name of the replica's certificate.
+
+        All read replicas share one certificate.
+        """
         return READER_ID if self.is_reader else self.node_id
 
     @property
@@ -174,7 +177,7 @@ class DevReplica:
 
     @property
     def ports(self) -> dict[str, int]:
-        """The ports that it opens, by their use."""
+        """Maps each protocol to the port on which this replica serves it."""
         ports = {
             "HTTP": self.http_port,
             "Raft": self.raft_port,
@@ -224,7 +227,11 @@ def plan(
     base_port: int, readers: int = 0,
     *, xds: bool = False, dns: bool = False, secure: bool = False,
 ) -> tuple[DevReplica, ...]:  # fmt: skip
-    """Assign ports: HTTP at base, +10, +20 …, and Raft, xDS, DNS at HTTP +1, +2, +3."""
+    """Assign ports to the replicas.
+
+    Their HTTP ports are ``base_port``, +10, +20 and so on. The ports for Raft, xDS and
+    DNS are 1, 2 and 3 above a replica's HTTP port.
+    """
     names = NODE_IDS + READER_IDS[:readers]
     ports = {name: base_port + PORT_STEP * i for i, name in enumerate(names)}
     return tuple(
@@ -321,7 +328,7 @@ def child_environment(
 
 
 class DevCluster:
-    """The replicas' processes. As a context manager it leaves none behind."""
+    """The replicas' processes. As a context manager, it stops them all on exit."""
 
     def __init__(
         self,
@@ -411,7 +418,7 @@ class DevCluster:
         return MemberState(member, child.pid, exit_code, status)
 
     def _leader_last(self) -> list[DevReplica]:
-        """Order the members so that leadership moves once at most as they stop."""
+        """Put the leader last, so that a shutdown causes at most one handover."""
         running = [m for m in self.members if m.node_id in self._children]
         leaders = {
             member.node_id

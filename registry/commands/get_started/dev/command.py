@@ -40,7 +40,7 @@ from registry.support.wording.extras import install_advice
 REFRESH_S = 0.5
 DEFAULT_BASE_PORT = 8100
 LAST_BASE_PORT = 65_535 - 2 * PORT_STEP - 1
-# If the ports are taken, free ones are looked for in steps of this size.
+# If the ports are taken, we look for a free base port in steps of this size.
 BASE_PORT_STEP = 100
 MAX_BASE_PORTS_TRIED = 20
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)

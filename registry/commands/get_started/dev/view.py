@@ -23,7 +23,7 @@ from registry.commands.printing.live_view import fitted_table
 from registry.commands.printing.output import plain
 
 COLUMNS = ("", "state", "term", "index", "http", "raft", "pid")
-# Left out of a narrow terminal, in this order.
+# The columns that are dropped, in this order, if the terminal is too narrow.
 OPTIONAL_COLUMNS = ("raft", "pid", "index", "term")
 LOG_LINES = 5
 LOG_LINES_ON_SCREEN = 2
@@ -95,9 +95,9 @@ class DevView:
         return lines
 
     def _for_clients(self) -> list[DevReplica]:
-        """Sort the replicas for the example commands: running ones first.
+        """Sort the replicas for the example commands, with the running replicas first.
 
-        Among those, read replicas come first.
+        Among the running replicas, read replicas come first.
         """
         ordered = sorted(
             self.now, key=lambda s: (s.exit_code is not None, not s.member.is_reader)
@@ -114,7 +114,7 @@ class DevView:
         return [] if self.secure is None else [f"  {LOGIN}"]
 
     def _ended_logs(self, free_lines: int) -> list[RenderableType]:
-        """Draw a title and some lines for each ended replica."""
+        """Draw a title and the last log lines for each replica that has exited."""
         logs = [
             (state, lines)
             for state in self.now
@@ -136,7 +136,10 @@ class DevView:
 def changed_members(
     now: Sequence[MemberState], before: Sequence[MemberState], log_tail: LogTail
 ) -> list[str]:
-    """Return a line for each replica in a new phase; for an exited one, its log too."""
+    """Return a line for each replica whose phase has changed.
+
+    For a replica that has exited, add the end of its log.
+    """
     lines = []
     old_phases = {s.member.node_id: s.phase for s in before}
     for state in now:
@@ -197,10 +200,10 @@ def _dns_lines(member: DevReplica) -> list[str]:
 def last_log_lines(
     state: MemberState, log_tail: LogTail, lines: int = LOG_LINES
 ) -> list[str]:
-    """Return the end of an ended replica's log, JSON lines shortened.
+    """Return the end of an exited replica's log, with JSON lines shortened.
 
-    A replica that was killed had no time to log a reason. The last lines of its log are
-    about something else, and would be taken for the reason.
+    After SIGKILL, return nothing. Such a replica had no time to log why it ended, and
+    readers would mistake its last log lines for the reason.
     """
     if state.exit_code is None or state.exit_code == -signal.SIGKILL:
         return []

@@ -1,7 +1,7 @@
-"""The former paths of the manual's pages, which released versions cite.
+"""Maps the former paths of the manual's pages to their current paths.
 
-`registry docs` and the site lead from each former path to the same heading of today's
-page.
+Older releases still cite the former paths. `registry docs` and the website redirect
+each former path to the same heading on the current page.
 """
 
 MOVED = {

@@ -15,13 +15,15 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.get_started.manual.moved import MOVED
 
 CONTENTS = "docs/index.md"
-# Each of its sections only links to today's place. It is a real file because released
-# alerts cite it, and people open their runbooks in a browser.
+# A page whose sections only link to where their content has moved. It is a real file
+# because the alert rules of older releases cite it, and people open those links in a
+# browser.
 REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
-# Has the upgrade steps of the versions that the changelog no longer lists.
+# The page with the upgrade steps of the versions that the changelog no longer lists.
 OLDER_VERSIONS = "docs/operations/older-versions.md"
-# The first group is the text, and the second the target.
+# Matches a Markdown link or image. The first group is its text, and the second group is
+# its target.
 LINK = re.compile(r"!?\[((?:[^\[\]]|\[[^\[\]]*\])*)\]\(([^)\s]+)\)")
 CODE_BLOCK = re.compile(r"^ *```.*?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _HEADING_OR_CODE = re.compile(
@@ -93,7 +95,10 @@ class Page:
 
 
 class Manual:
-    """Its methods raise CommandFailed if a page was not installed."""
+    """Reads the manual's pages.
+
+    Methods raise CommandFailed if a page is not installed.
+    """
 
     def __init__(self, top: Path = Path(__file__).parent) -> None:
         self._top = top
@@ -124,8 +129,8 @@ class Manual:
     def paths_named(self, name: str) -> list[str]:
         """Return the pages whose path ends with ``name``, the best one first.
 
-        The ending ``.md`` may be left out. A former path is returned only if no page
-        of today fits.
+        The ending ``.md`` may be left out. The former path of a moved page is returned
+        only if no current path matches.
         """
         ending = "/" + name.lower().removesuffix(".md").lstrip("./") + ".md"
         for paths in (self.contents, (CONTENTS, REDIRECT, *MOVED)):

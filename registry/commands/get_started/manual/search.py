@@ -1,6 +1,6 @@
-"""Finds the sections of the manual that are about some words.
+"""Full-text search in the sections of the manual.
 
-The site ranks in the same way, in ``docs/generators/site/search.js``.
+The website ranks its results in the same way, in ``docs/generators/site/search.js``.
 """
 
 import math
@@ -18,7 +18,8 @@ HEADING_WEIGHT = 4
 PAGE_TITLE_WEIGHT = 1
 # The bonus for two words that follow each other as they do in the question.
 PAIR_WEIGHT = 0.5
-# Most questions are about a task, and few about the internals or a former version.
+# Pages whose path contains one of these texts rank lower. Most questions are about a
+# task, and few are about the internals or a former version.
 PART_WEIGHTS = {
     "/internals/": 0.5,
     "changelog": 0.5,
@@ -30,9 +31,10 @@ PART_WEIGHTS = {
 HALF_SCORE_MENTIONS = 1.2
 USUAL_LENGTH_WORDS = 100
 VAGUE_WORD_WEIGHT = 0.3
-# The bonus for the typed word itself, over its synonyms.
+# The bonus for a match of the typed word itself, rather than of one of its synonyms.
 TYPED_WORD_WEIGHT = 0.3
-# A section fits well if it has over this share of the words, weighted by rarity.
+# A section fits well if it contains more than this fraction of the query's words. Rare
+# words count more.
 GOOD_FIT = 0.5
 # A word may begin after an underscore, as in a setting's name.
 _WORD = re.compile(r"[^\W_]+(?:\.\d+)*")
@@ -53,7 +55,8 @@ class _Section:
     citation: str
     title: str
     weight: float
-    # These fields hold words without fillers. Every word follows a space.
+    # These fields hold the words in lower case, without stop words
+    # (``vocabulary.FILLERS``). Every word is preceded by a space.
     page_title: str
     heading: str
     text: str
@@ -90,8 +93,13 @@ class Search:
 
 
 def _terms(question: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Return patterns with weights: one for each word, and those that give a bonus."""
-    # The name of a setting, a metric or an error code is meant literally.
+    """Turn a query into two dicts that map regular expressions to weights.
+
+    The first dict has a pattern for each word. The second has patterns that only earn a
+    bonus.
+    """
+    # A query with an underscore is the name of a setting, a metric or an error code.
+    # Search for it literally, without synonyms.
     is_name = "_" in question
     words, bonuses, topics = {}, {}, []
     for word in _words(question).split()[:MAX_WORDS]:
@@ -109,7 +117,10 @@ def _terms(question: str) -> tuple[dict[str, float], dict[str, float]]:
 
 
 def _synonyms(word: str) -> list[str]:
-    """Return patterns. Short ones match whole words: "go" must not find "gone"."""
+    """Return a pattern for each synonym of a word.
+
+    A short synonym matches only a whole word, so that "go" does not find "gone".
+    """
     return [
         _stem(synonym) if len(synonym) > 3 else rf"{synonym}s?\b"
         for typed, synonyms in vocabulary.SYNONYMS.items()

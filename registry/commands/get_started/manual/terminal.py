@@ -16,7 +16,10 @@ _THEME = Theme({"markdown.code": "cyan"})
 
 
 class _WholeTable(TableElement):
-    """Breaks a long name in a narrow column, where rich would cut it off."""
+    """A table that wraps long words in narrow columns.
+
+    By default, rich cuts them off.
+    """
 
     def __rich_console__(
         self, console: Console, options: ConsoleOptions
@@ -45,7 +48,8 @@ def laid_out(markdown: str, width: int) -> str:
             parts.append(dedent(part).rstrip())
         elif part.strip():
             with console.capture() as captured:
-                # Text that goes on with a list item is indented, but is no code.
+                # Text that continues a list item is indented. Strip it, or Markdown
+                # would treat it as code.
                 console.print(_Prose(part.strip(), hyperlinks=False))
             parts.append(captured.get().strip("\n"))
     return "\n\n".join(parts)

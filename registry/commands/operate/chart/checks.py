@@ -11,17 +11,19 @@ from registry.config.settings import ConfigMistakes
 from registry.support.wording.enumerations import in_words
 from registry.wire.chart import Change
 
-# Refuse only after this time, as DNS may return a replaced pod's old address for 30 s.
+# Refuse an upgrade only if it has looked unsafe for this long, as DNS may return a
+# replaced pod's old address for 30 s.
 REFUSE_AFTER_S = 40.0
 # How long to wait for any replica to respond. A network policy may need a moment to
 # admit a new pod, such as this job's.
 SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
-# Prefixes of configuration errors that the job ignores. It does not have the replicas'
-# files, and Helm's values do not name them all: a webhook such as Vault's may add some.
+# Prefixes of configuration errors about files, which this job ignores. The job does not
+# have the replicas' files. Helm's values do not even name all these files, as a webhook
+# such as Vault's may add some.
 FILE_ERRORS = ("hana.password_file (",)
-# These errors are ignored, too, if the replicas get settings from secrets or volumes
-# that the job lacks.
+# The errors to ignore if the replicas get settings from secrets or volumes that this
+# job lacks.
 MISSING_SOURCE_ERRORS = (*FILE_ERRORS, "HANA_ODATA_URL is given")
 
 
@@ -42,7 +44,10 @@ def check_settings(change: Change) -> None:
 
 
 def check_pods(change: Change) -> Survey:
-    """Return the pods once the change is safe, or raise CommandFailed."""
+    """Wait until the change is safe, and return the state of the pods.
+
+    Raises CommandFailed if the change stays unsafe.
+    """
     began_s = time.monotonic()
     while True:
         pods = survey(change)
@@ -58,12 +63,12 @@ def check_pods(change: Change) -> Survey:
 
 
 def harm_of(change: Change, pods: Survey) -> str:
-    """Say why the change must be refused; empty if it may go on.
+    """Say why the change must be refused, or return "" if it is safe.
 
     A StatefulSet replaces its pods from the highest number down, and waits for each new
-    one. It does not look at the lower numbers. So a replica that is down matters only
-    if a ready pod with a higher number is stopped. This way, an upgrade can still
-    repair a pod that the previous upgrade broke.
+    pod. It does not check whether the pods with lower numbers are ready. So a replica
+    that is down matters only if a ready pod with a higher number will be stopped. This
+    way, an upgrade can still repair a pod that the previous upgrade broke.
     """
     if (pods.total or 0) > change.pods and not change.is_count_given:
         return (
@@ -76,8 +81,8 @@ def harm_of(change: Change, pods: Survey) -> str:
         for pod in pods.ready
         if pods.is_replaced or pod.number >= change.pods
     ]
-    # If no pod has a leader, count all ready pods: writes fail already, and the upgrade
-    # may be the fix.
+    # If no pod has a leader, count all ready pods as working: writes fail already, and
+    # the upgrade may be the fix.
     working = [pod for pod in pods.ready if pod.hears_leader] or pods.ready
     up, last = {pod.number for pod in working}, max(stopped, default=0)
     down = [name for n, name in enumerate(change.pod_names[:last]) if n not in up]

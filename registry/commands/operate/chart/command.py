@@ -29,8 +29,8 @@ from registry.support.kubernetes.pod import Pod
 from registry.support.kubernetes.secrets import Secrets
 from registry.wire.chart import VARIABLE, Change
 
-# Our own label, because Argo CD would treat a secret with app.kubernetes.io/instance as
-# its own, and prune it.
+# We use a label of our own, because Argo CD would assume that it manages a secret with
+# the label app.kubernetes.io/instance, and would prune it.
 LABEL = "service-registry/secret-of"
 
 
@@ -66,8 +66,8 @@ LABEL = "service-registry/secret-of"
     is_flag=True,
     help="Instead, finish an upgrade: leave the clients to the read replicas.",
 )
-# These flags do nothing. An older image rejects them, which stops an upgrade that it
-# could not carry out safely.
+# These flags do nothing in this version. The chart passes them so that an older image,
+# which rejects them, stops an upgrade that it could not carry out safely.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
 @click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(

@@ -1,12 +1,13 @@
 """Adds and removes members to match a release's pods, before the StatefulSet changes.
 
-Helm and Argo CD run later hooks only when all pods are ready, and a pod is ready only
-as a member. So new members are added before their pods exist, and count for no majority
-until they have caught up. Members are removed first as well: the StatefulSet deletes
-their pods at once, and restarts another pod at the same time.
+Helm and Argo CD run post-upgrade hooks only when all pods are ready, and a pod becomes
+ready only as a member. So new members are added before their pods exist. They do not
+count toward the majority until they have caught up. Members are also removed before the
+change, because the StatefulSet deletes their pods at once, and restarts another pod at
+the same time.
 
-The commands run inside a replica, because a cluster without tokens accepts a change of
-its members only from there.
+The `registry member` commands run inside a replica's pod, because a cluster without
+tokens accepts a change of its members only from there.
 """
 
 import re
@@ -44,8 +45,8 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
     # A removed replica refuses writes while the Service still routes clients to it. So
-    # delete its pod first, unless the majority may need it. The pod that replaces it
-    # will not become ready.
+    # delete its pod before removing the member, unless the majority may need its vote.
+    # The StatefulSet creates that pod again, but the new pod will not become ready.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])

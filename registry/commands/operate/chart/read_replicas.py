@@ -1,12 +1,11 @@
-"""Moves the clients from the members to the read replicas, without a gap.
+"""Moves the clients from the members to the read replicas, without downtime.
 
 With read replicas, the clients' Services select the pods that have the label SERVES.
-Helm changes the Services before any read replica is ready. So the job before the
-upgrade gives that label to the members' running pods, and the job after it takes the
-label away once the read replicas are ready. If they never are, the members go on
-serving.
+Helm changes the Services before any read replica is ready. So the pre-upgrade job adds
+that label to the members' running pods, and the post-upgrade job removes it once the
+read replicas are ready. If they never become ready, the members keep serving.
 
-The StatefulSet's template never has the label, so no member restarts for this.
+The StatefulSet's template never has the label, so no member restarts because of it.
 """
 
 import time
@@ -20,20 +19,22 @@ from registry.support.kubernetes.pod import Pod
 from registry.wire.chart import Change, Workload
 
 SERVES = "service-registry/serves-clients"
-# Shorter than Helm's five minutes, so that Helm shows our reason.
+# How long to wait for the read replicas to become ready. It is shorter than Helm's
+# timeout of five minutes, so that Helm shows our error message.
 READY_WITHIN_S = 240.0
 
 
 def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
     """Refuse to replace the members' pods while they alone serve the clients.
 
-    A new pod lacks the label. If the read replicas did not start, no pod would serve.
+    A member's new pod lacks the label SERVES. So if the read replicas failed to start,
+    no pod would serve the clients.
     """
     if change.is_forced or not found.is_replaced:
         return
     ready = _available(change, own)
-    # Allow it if neither kind of pod serves clients: nothing can be lost, and it may be
-    # the fix.
+    # Allow the upgrade if neither members nor read replicas serve clients now. It can
+    # do no harm then, and it may be the fix.
     if ready is None or (ready == 0 and _is_labelled(change, own)):
         raise CommandFailed(
             "this upgrade would add read replicas while it restarts the other replicas,"
@@ -43,10 +44,11 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 
 
 def let_members_serve(change: Change, own: Pod) -> None:
-    """Label the members, unless read replicas serve now and after the change.
+    """Give the members the label SERVES, so that they serve clients.
 
-    If the change removes the read replicas, the label prepares for a `helm rollback`,
-    which would restore the Services' selector without running a job.
+    This is skipped if read replicas serve both now and after the change. If the change
+    removes the read replicas, the label prepares for a `helm rollback`, which would
+    restore the Services' selector without running a job.
     """
     if not (change.read_replicas and _available(change, own)):
         _label(change, own, "true")

@@ -24,9 +24,10 @@ def ensure(
 
 
 def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
-    """Return the files of a secret with a token and its entry."""
+    """Return the files of a secret: a new token, and its entry for the tokens file."""
     token, digest = token_file.mint()
-    # Once any entry has `backup`, `discover = ["*"]` no longer permits snapshots.
+    # Always grant `backup`. Once any entry has that permission, `discover = ["*"]` no
+    # longer permits snapshots.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
 

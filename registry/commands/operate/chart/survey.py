@@ -1,8 +1,8 @@
 """Finds the running replicas of a release, by DNS and `GET /ready`.
 
-That needs neither a token nor a Role. It also notices a dead node at once, while
-Kubernetes calls its pods ready for another 50 s. Like the kubelet's probe, it sends no
-secret and verifies no certificate.
+This method needs neither a token nor a Kubernetes Role. It also notices a dead node at
+once, while Kubernetes reports that node's pods as ready for another 50 s. Like the
+kubelet's probe, our request sends no secret and verifies no certificate.
 """
 
 import http.client
@@ -43,8 +43,8 @@ class Survey(NamedTuple):
     def is_replaced(self) -> bool:
         """True if the change replaces the ready pods.
 
-        It does not if a pod has the change's revision already. Then the change is a
-        rollback, or its rollout has begun.
+        The result is False if a pod already has the change's revision. In that case,
+        the change is a rollback, or its rollout has already begun.
         """
         return bool(self.ready) and not any(pod.has_revision for pod in self.ready)
 

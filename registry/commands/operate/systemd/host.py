@@ -19,7 +19,8 @@ import click
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import say
 
-# deploy/ has the same files, for those who install them by hand.
+# The unit files and the wrapper script. deploy/ has the same files, for people who
+# install them by hand.
 FILES = Path(__file__).with_name("files")
 PROGRAM_IN_FILES = "/opt/service-registry/.venv/bin/registry"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -80,7 +81,7 @@ def _groups_of(account: Account) -> list[int]:
 
 @dataclass(frozen=True)
 class Host:
-    """All access to the machine. Tests give it a folder as ``root``, and a runner."""
+    """All access to the machine. Tests pass a folder as ``root``, and a fake runner."""
 
     root: Path
     is_root_user: bool
@@ -198,7 +199,7 @@ class Credential(NamedTuple):
 
 
 def sources_of(credentials: Sequence[Credential]) -> dict[str, str]:
-    """Return settings that name the source files, for a test before installing."""
+    """Return settings that name the source files, to test them before installing."""
     if missing := {str(one.source) for one in credentials if not one.source.is_file()}:
         raise WrongSetting(f"no such file: {', '.join(sorted(missing))}")
     return {one.setting: str(one.source.absolute()) for one in credentials}

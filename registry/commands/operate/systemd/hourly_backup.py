@@ -70,7 +70,7 @@ def _save(host: Host, folder: Path, settings: dict[str, str]) -> None:
     words = (str(host.program), "snapshot", "save", str(folder))
     code, output = host.runner(Call(words, settings, deadline_s=SAVE_S))
     if code != 0:
-        # Notes about the empty folder come before the error.
+        # Keep only the error. The output may begin with notes about the empty folder.
         reason = output.partition("Error: ")[2] or output
         raise _FAILURES.get(code, CommandFailed)(reason).with_hint(
             "Nothing was installed. Check --url, --token-file and --ca-file; the"

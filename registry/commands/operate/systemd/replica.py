@@ -34,12 +34,13 @@ WRAPPER = "usr/local/bin/registry"
 NODE_ID, PEERS = "SERVICE_REGISTRY_NODE_ID", "SERVICE_REGISTRY_PEERS"
 READ_REPLICA = "SERVICE_REGISTRY_READ_REPLICA"
 START_S = 60
-# How long a replica must stay up to count as started. It first reports its status to
-# systemd before it reads its disk, which may still fail. Its second report comes 5 s
+# How long a replica must stay up to count as started. A replica sends its first status
+# to systemd before it reads its disk, which may still fail. Its second status comes 5 s
 # later.
 STEADY_S = 6
 POLLS_PER_S = 2
-# The setting, the name in --credentials, the installed name, and its mode.
+# Each row has the setting, the file's name in the --credentials folder, the name under
+# which it is installed, and its mode.
 CREDENTIALS = (
     ("SERVICE_REGISTRY_TOKENS_FILE", "tokens.toml", "tokens.toml", 0o600),
     ("SERVICE_REGISTRY_RAFT_TLS_CA_FILE", "ca.pem", "ca.pem", 0o644),
@@ -76,7 +77,8 @@ def install(
     text = environment_file.updated(text, {**changes, **targets_of(credentials)})
     trial = of_unit | environment_file.parse(text) | sources_of(credentials)
     # Check as root if there are new credentials or no data directory yet, as only root
-    # can read or create those. Otherwise check as the service's user.
+    # can read those credentials or create that directory. Otherwise check as the
+    # service's user.
     _check_settings(host, trial, account if data.exists() and not credentials else None)
     if folder is not None:
         _check_advertised_name(load(trial, directory=host.root).config)
@@ -212,7 +214,8 @@ def _check_advertised_name(config: Config) -> None:
 def start(host: Host, *, is_wanted: bool) -> None:
     """Start the replica unless it runs, and wait until it reports its state."""
     state = _state(host)
-    # A replica that fails at each start is "active" for moments, without a status.
+    # A replica that fails at each start is briefly "active" each time, but has no
+    # status.
     is_failing = state.restarts > 0 and not state.status
     if state.is_active and not is_failing:
         say(

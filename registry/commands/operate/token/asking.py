@@ -10,8 +10,8 @@ from registry.errors import UnknownTokenName
 from registry.support.wording.enumerations import listed
 from registry.wire.tokens import TokenList, TokensConfirmed, TokenWritten
 
-# This is long because a replica waits some seconds for unresponsive members, before and
-# after a write.
+# The timeout is long because a replica waits several seconds for unresponsive members,
+# both before and after a write.
 TIMEOUT_S = 20.0
 TOO_OLD = (
     "this replica is too old to keep tokens in the cluster: upgrade all replicas to"

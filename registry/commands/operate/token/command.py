@@ -70,7 +70,8 @@ def _or_in_file[F: Callable[..., object]](
 ) -> Callable[[F], F]:
     """Add the optional argument TOKENS_FILE to a command.
 
-    If it is given, ``act`` runs instead of the command, with the options in ``takes``.
+    If the user gives that argument, ``act`` runs instead of the command. ``takes``
+    names the options that ``act`` accepts.
     """
 
     def decorate(in_cluster: F) -> F:
@@ -244,7 +245,8 @@ def change(
     """Change the permissions or the expiry of a token in the cluster.
 
     Each option replaces the whole list of one permission. The secret and the other
-    permissions stay. The exit code is 1 if a replica may still grant the former ones.
+    permissions stay. The exit code is 1 if a replica may still grant the former
+    permissions.
 
     \b
     Examples:
@@ -329,7 +331,7 @@ def _refuse_empty() -> None:
 
 
 def _named(given: dict[str, Any]) -> dict[str, Any]:
-    """Leave out the options that were not given. The number 0 is a value."""
+    """Leave out the options that were not given. The number 0 counts as given."""
     return {k: v for k, v in given.items() if v or type(v) in (int, float)}
 
 
@@ -338,7 +340,8 @@ def _with_new_secret(
 ) -> TokenWritten:
     """Create a secret, store it in the cluster, and print it.
 
-    It is made here, so that a retry at another replica creates no second token.
+    The command generates the secret itself, so that a retry at another replica creates
+    no second token.
     """
     require_stdout()
     secret = {"secret": mint(for_cluster=True)[0]}

@@ -38,8 +38,8 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
     """Copy the entries of TOKENS_FILE into the cluster.
 
     Clients keep their secrets, and the file is not changed. Entries with admin or
-    backup are copied only by --name: the file needs one of each, and a copy would stay
-    valid when you replace it there.
+    backup are copied only by --name: the file must keep one entry of each kind, and a
+    copy in the cluster would stay valid after you replace the entry in the file.
 
     \b
     Example:
@@ -74,7 +74,7 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
 
 
 def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
-    """Split into requests. The entries of a name stay together, and in their order."""
+    """Split the entries into requests, keeping those of one name together, in order."""
     by_name: dict[str, list[TokenEntry]] = {}
     for entry in entries:
         by_name.setdefault(entry.name, []).append(entry)

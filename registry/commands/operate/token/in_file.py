@@ -75,7 +75,7 @@ def create(
 
 
 def _of_option(mistake: str, name: str) -> str:
-    """Reword a parser error to name the option, as the user wrote no file."""
+    """Reword a file parser's error so that it names the option that the user typed."""
     if '"' in name or "\\" in name:
         return "--name may have no double quote and no backslash"
     if found := _IN_ENTRY.match(mistake):
@@ -92,7 +92,7 @@ def _is_given(tokens: Tokens, permission: Permission) -> bool:
 
 
 def _snapshot_readers(tokens: Tokens) -> str:
-    """Name the tokens that may save snapshots only because they may discover all."""
+    """Name the tokens that may save snapshots only because of `discover = ["*"]`."""
     grants = (g for g in tokens.grants if g.backs_up_by_discover)
     return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
 
@@ -119,8 +119,8 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
             f"{name} has several tokens now; `remove` removes all of them, and"
             " `remove --keep-newest` the others"
         )
-    # The file is UTF-16, as Windows shells write it, so rewrite it instead of
-    # appending.
+    # If the file is UTF-16, as Windows shells write it, we cannot append UTF-8 to it.
+    # So rewrite the whole file.
     if file in texts and b"\0" in file.read_bytes():
         _replace(file, texts[file] + entry)
     else:
@@ -198,9 +198,10 @@ def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
 
 
 def _replace(file: Path, text: str) -> None:
-    """Replace the file in one step, as a full disk must not damage the other entries.
+    """Replace the file atomically, so that a full disk cannot damage its entries.
 
-    Owner and mode stay: a replica that cannot read the file keeps using the former one.
+    The owner and the mode are kept, because a replica that cannot read the new file
+    would keep using the old tokens.
     """
     made, former = file.with_name(f"{file.name}.new"), file.stat()
     made.unlink(missing_ok=True)
@@ -211,9 +212,10 @@ def _replace(file: Path, text: str) -> None:
 
 
 def _append(file: Path, text: str) -> None:
-    """Append to the file, which only its owner may read.
+    """Append to the file. If the file is new, only its owner may read it.
 
-    All or nothing: with half an entry at its end no replica could read the file.
+    A failed write is rolled back, because no replica could parse a file that ends with
+    half an entry.
     """
     flags, left = os.O_WRONLY | os.O_APPEND | os.O_CREAT, text.encode()
     with open(os.open(file, flags, 0o600), "ab", buffering=0) as out:

@@ -12,7 +12,7 @@ from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Permission
 from registry.support.names.prefix_patterns import prefix_of
 from registry.support.parsing.text_files import toml_texts
 
-# The field of each option, with the value that removes the permission.
+# Maps the field of each option to the value that removes that permission.
 CLEARED: dict[str, object] = {
     **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
     Permission.BACKUP: False,
@@ -115,7 +115,8 @@ def require_a_permission() -> None:
 def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Permission, Sequence[str]]:
     """Return the patterns that the options give for each permission."""
     names = {permission: items(",".join(given[permission])) for permission in PER_NAME}
-    # Do not split keys at commas, as a key may contain one: Spring's config/shop,prod/.
+    # Do not split keys at commas, as a key may contain a comma, as in Spring's
+    # config/shop,prod/.
     return {**names, **{permission: given[permission] for permission in PER_KEY}}
 
 

@@ -1,4 +1,7 @@
-"""Prints a new secret. It is stored nowhere, so its loss must never be silent."""
+"""Prints a new secret.
+
+The secret is stored nowhere else, so the user must be told if it could not be printed.
+"""
 
 import sys
 from collections.abc import Callable
@@ -32,9 +35,9 @@ def print_secret(text: str, remedy: str) -> None:
 def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
     """Add a hint to each failure that says whether the new secret was printed.
 
-    The user may have redirected stdout to the token's file. A secret that the cluster
-    has not confirmed is never printed: a running client keeps its token while the file
-    is empty, but it would switch to a wrong one.
+    The user may have redirected stdout to the token's file, which empties that file. We
+    never print a secret that the cluster has not confirmed: a running client keeps its
+    old token while the file is empty, but it would switch to an invalid new token.
     """
 
     @wraps(command)

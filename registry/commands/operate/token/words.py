@@ -43,8 +43,8 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
     words = [f"id={one.id}"] if with_id else []
     for field in (*_KNOWN_BY, *CLEARED):
         value, label = getattr(one, field), field.replace("_", "-")
-        # Show an empty `report`, as it differs from a missing one, which defaults to
-        # `discover`.
+        # Show `report` even if it is empty, because that differs from a missing
+        # `report`, which defaults to `discover`.
         if isinstance(value, tuple) and (value or field == "report"):
             words.append(f"{label}={', '.join(map(as_word, value)) or '(none)'}")
         elif value:
@@ -53,7 +53,7 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
 
 
 def _last_use(one: Token, since: str | None) -> str:
-    """Format a token's last use. Uses are fully recorded only from ``since`` on."""
+    """Format a token's last use. ``since`` is when complete records of uses began."""
     if used := one.last_used_at:
         return f"{used[:13]}h" if since and used >= since else f"{_day(used)} or later"
     if since is None:

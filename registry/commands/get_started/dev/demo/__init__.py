@@ -1,4 +1,4 @@
-"""`registry dev --demo`: a small shop of real processes, and keys that break it.
+"""`registry dev --demo`: a small shop of real processes that key presses break.
 
     registry dev --+-- three replicas
                    +-- launcher --+-- each instance of the shop

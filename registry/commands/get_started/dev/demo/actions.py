@@ -38,9 +38,11 @@ from registry.wire.states import HealthState
 
 OPEN_WITHIN_S = 90.0
 WAIT_S = 30.0
-# On a busy machine, a poll may get no response. An action waits this long for one.
+# How long an action waits for a successful poll of the cluster. On a busy machine, a
+# poll may get no response.
 ANSWER_S = 3.0
-# An upper limit only: `registry canary` exits by itself, even if its rollback fails.
+# How long we wait for `registry canary` to exit. This is only a safety limit, as that
+# command exits by itself, even if its rollback fails.
 RELEASE_WITHIN_S = 600.0
 RELEASE_OPTIONS = ("--steps", "25,50", "--every", "30s")
 
@@ -73,7 +75,8 @@ class Demo:
         self._hosts = layout.choose_hosts()
         self._instances = layout.instances(self._hosts)
         self._releases = 0
-        # The bad version and the command that releases it, until `r` stops them.
+        # The instance of the bad version, and the command that releases it. Both are
+        # kept until the user presses `r`.
         self._bad: DemoInstance | None = None
         self._release: Command | None = None
 
@@ -236,7 +239,10 @@ class Demo:
             yield self._when_back("Everything is back.")
 
     def _when_back(self, event: str) -> Message:
-        """Make the final message. Recent failures can keep a restored service down."""
+        """Make the message after a restore.
+
+        Recent failures can still keep a service down.
+        """
         troubled = [
             name
             for name, row in self.shop.rows.items()

@@ -1,4 +1,4 @@
-"""Reads single keys from stdin, whether that is a terminal, a pipe or nothing."""
+"""Reads single key presses from stdin, which may be a terminal, a pipe or closed."""
 
 import os
 import select
@@ -32,7 +32,7 @@ class Keyboard:
                 termios.tcflush(self._descriptor, termios.TCIFLUSH)
 
     def read(self, timeout_s: float) -> str:
-        """Return the known keys that are pressed within this time, often none."""
+        """Return the known keys that are pressed within the timeout, if any."""
         if self._has_ended or self._is_in_background():
             time.sleep(timeout_s)
             return ""
@@ -45,8 +45,8 @@ class Keyboard:
             typed = ""
         self._has_ended = not typed
         known = "".join(key for key in typed if key in self._keys)
-        # Ignore input with other characters, so that a command pasted by mistake kills
-        # nothing.
+        # In a terminal, ignore input that also has unknown characters. Otherwise a
+        # command that was pasted by mistake could kill parts of the demo.
         return "" if self._is_terminal and known != typed.strip() else known
 
     def _is_in_background(self) -> bool:

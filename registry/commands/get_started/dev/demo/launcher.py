@@ -1,11 +1,11 @@
-"""The process that forks the shop's programs. ``processes`` starts and controls it.
+"""The process that forks the shop's programs. The module ``processes`` controls it.
 
-It imports the libraries once. So the programs start at once, and share most of their
-memory. It has no thread and no event loop, which makes a fork safe.
+The launcher imports the libraries once, so the programs start quickly and share most of
+their memory. It has no thread and no event loop, which makes a fork safe.
 
-It reads an order from each line of stdin, and answers with a line on stdout. When stdin
-ends, it kills the programs. If the launcher is killed, the programs see the end of a
-pipe, and exit.
+Each line of stdin is an ``Order``, which says which programs to start or stop. The
+launcher replies with a line on stdout. When stdin ends, it kills the programs. If the
+launcher itself is killed, the programs see the end of a pipe, and exit.
 """
 
 import asyncio
@@ -40,9 +40,10 @@ class Launcher:
         self._hangs = mmap.mmap(-1, 1)
 
     def execute(self, order: Order) -> Running:
-        """Carry out an order.
+        """Start, stop and kill programs as ``order`` says.
 
-        Signals are safe: a pid is not reused until we reap it.
+        It is safe to send signals to stored pids, as a pid is not reused until we reap
+        it.
         """
         self._hangs[0] = order.hangs
         for name in order.stop:

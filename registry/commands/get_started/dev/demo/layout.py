@@ -14,7 +14,8 @@ from msgspec import Struct
 
 # The lease is short, so that a killed instance soon leaves the list.
 LEASE_S = 6.0
-# This TTL is longer, so the ledger keeps its leader while the replicas elect theirs.
+# The TTL of the ledger's election. It is longer than the lease, so that the service
+# "ledger" keeps its leader while the replicas elect a new Raft leader.
 ELECTION_TTL_S = 8.0
 LOOPBACK = "127.0.0.1"
 ZONES = ("eu-1a", "eu-1b", "eu-1c")
@@ -27,7 +28,7 @@ class DemoService(NamedTuple):
     version: str
     # The hosts of its instances, as positions in ``ZONES``.
     hosts: tuple[int, ...]
-    # Its paths, and the URLs that it calls to answer each.
+    # Maps each path of the service to the URLs that it calls to answer a request.
     paths: Mapping[str, tuple[str, ...]]
 
 

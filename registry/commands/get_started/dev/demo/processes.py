@@ -20,17 +20,21 @@ ANSWER_TIMEOUT_S = 60.0
 
 
 class Order(msgspec.Struct, frozen=True):
-    """Programs to start, and the names of those that get SIGTERM and SIGKILL."""
+    """A request to the launcher.
+
+    ``start`` are programs to start. ``stop`` and ``kill`` name the programs that get
+    SIGTERM and SIGKILL.
+    """
 
     start: tuple[Program, ...] = ()
     stop: tuple[str, ...] = ()
     kill: tuple[str, ...] = ()
-    # Each order says whether the service ``HANGING`` is to hang.
+    # True if the service ``HANGING`` should hang. Every request repeats this value.
     hangs: bool = False
 
 
 class Running(msgspec.Struct, frozen=True):
-    """The launcher's reply to an order: pids by name, and the request totals."""
+    """The launcher's reply: the programs' pids by name, and the customers' totals."""
 
     pids: dict[str, int] = {}
     succeeded: int = 0
@@ -45,7 +49,8 @@ class Processes:
 
     def __init__(self, settings: Mapping[str, str], log: Path) -> None:
         self.running = Running()
-        # Whether the service ``HANGING`` should hang. Sent with every order.
+        # Whether the service ``HANGING`` should hang. It is sent with every request to
+        # the launcher.
         self.hangs = False
         self._log = log
         with log.open("wb") as output:
@@ -72,7 +77,7 @@ class Processes:
             self._launcher.wait()
 
     def is_running(self, program: Program) -> bool:
-        """True if the program was running at the last order or ``refresh``."""
+        """True if the program was running when the launcher last replied."""
         return program.name in self.running.pids
 
     def refresh(self) -> None:

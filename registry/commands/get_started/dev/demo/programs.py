@@ -103,7 +103,10 @@ class _Server:
 
 
 async def serve(instance: DemoInstance, hangs: Callable[[], bool]) -> None:
-    """Run an instance until its process ends. ``hangs()`` is true after key `s`."""
+    """Run an instance until its process ends.
+
+    ``hangs()`` returns True after the user has pressed `s`.
+    """
     service = SERVICES[instance.service]
     expected = len(service.hosts) + (instance.service == WITH_CANARY)
     listener = socket.create_server((address_of(instance.host), 0))
