@@ -1,14 +1,15 @@
 """Cleans up environment values that come from env files or templates. Does no I/O.
 
 ``docker --env-file`` and Kubernetes keep the quotes around a value. Like systemd, they
-also keep a trailing comment, and do not expand variables.
+also treat a trailing comment as part of the value, and do not expand variables.
 """
 
 import re
 
 from registry.support.parsing.placeholders import placeholder_in
 
-# Invisible characters that str.strip() leaves in place (unlike no-break spaces).
+# Invisible characters that str.strip() does not remove. (It does remove no-break
+# spaces.)
 _INVISIBLE = "\u200b\u200e\u200f\u2060\ufeff"
 _QUOTED = re.compile(
     r"""(?:"([^"]*)"|'([^']*)'|[\u201c\u201e]([^\u201c\u201d]*)[\u201c\u201d])"""
@@ -20,8 +21,8 @@ _COMMENT = re.compile(r"(?:^|\s)#.*")
 def plain_value(text: str, *, may_hold_marks: bool = False) -> str:
     """Return a value without quotes, a comment, and blanks around it.
 
-    With ``may_hold_marks`` a ``#`` can belong to the value, as in the name of a folder.
-    Raises ValueError if the value is ambiguous.
+    ``may_hold_marks`` means that a ``#`` can be part of the value, as in a folder's
+    name. Raises ValueError if the value is ambiguous.
 
     >>> plain_value("'30'  # seconds"), plain_value("30 # seconds"), plain_value('""')
     ('30', '30', '')

@@ -1,10 +1,11 @@
 """Loads the configuration, and reports all of its mistakes together.
 
-The environment overrides the JSON file, which overrides the defaults. A mistake names
-its place ("env SERVICE_TTL", "config.json: service_ttl_seconds"), the value there, and
-what is allowed. An unknown name is only a warning, with the name that was probably
-meant: a replica must start even if a newer release added a setting. `registry config
-check` treats warnings as mistakes.
+The environment overrides the JSON file, which overrides the defaults. Each error
+message says where the setting was found ("env SERVICE_TTL", "config.json:
+service_ttl_seconds"), its value, and what is allowed. An unknown name is only a
+warning, with the name that was probably meant: a replica must start even if its
+settings include one that only a newer release knows. `registry config check` treats
+warnings as mistakes.
 """
 
 import json
@@ -44,9 +45,11 @@ DEFAULT_FILE = Path("config/service_registry.json")
 MAX_SHOWN_CHARS = 80
 
 _DATA_DIR = "cluster.data_dir"
-# A replica must start after an upgrade. Version 0.1.0 took any text for these settings.
+# Version 0.1.0 accepted any text for these settings. An invalid value is therefore only
+# a warning, because a replica must still start after an upgrade.
 _ANY_TEXT = frozenset((_DATA_DIR, "hana.username"))
-# For these settings, 0.1.0 took any URL with a host and one of these schemes.
+# For these settings, version 0.1.0 accepted any URL with a host and one of these
+# schemes, so such a URL must not prevent the start.
 _ANY_URL = {
     "cluster.advertise": ("http", "https"),
     "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
@@ -64,7 +67,8 @@ _ADDRESSES = frozenset(
     )
 )
 # Commands read the settings in several threads at once, and msgspec crashes if two
-# threads use a type for the first time together. So use Config once, now.
+# threads use a type for the first time simultaneously. So use Config once here, at
+# import time.
 msgspec.convert({}, Config)
 
 
@@ -96,10 +100,10 @@ class _Reading:
     def take_alias(
         self, setting: Setting, raw: object, source: str, place: str, rival: str
     ) -> None:
-        """Store a value given under a setting's alias. Read the main name first.
+        """Store a value given under a setting's alias, after the main name was read.
 
-        If the source ``rival`` has set the main name, both values must agree. Version
-        0.3.0 ignored aliases, so an invalid value is only a warning.
+        ``rival`` is a source of settings. If it has set the main name, both values must
+        agree. Version 0.3.0 ignored aliases, so an invalid value is only a warning.
         """
         tried, name = _Reading(self.home), setting.name
         tried.take(setting, raw, source, place)
@@ -123,7 +127,8 @@ class _Reading:
             return
         self.failed.add(setting.name)
         shown = "" if setting.secret else f" = {_shown(raw)}"
-        # One argument per mistake, as a list can contain several.
+        # The error has one argument for each mistake, as a list value can contain
+        # several mistakes.
         reasons = error.args
         if setting.name in _ADDRESSES and f"{HIDDEN}@" in shown:
             # Report only this reason, as the others may reveal part of the password.
@@ -141,8 +146,9 @@ class _Reading:
 def _was_accepted(setting: Setting, text: str) -> bool:
     """Return True if version 0.1.0 accepted this text unchanged.
 
-    That version did not open every file, so it may have started with a wrong path. A
-    text that looks like a key or token is never accepted: messages would repeat it.
+    Any path counts, because that version did not open every file, and so could start
+    with a wrong path. A text that looks like a key or token is never accepted, because
+    our messages would reveal it.
     """
     if setting.name in _ANY_TEXT:
         return True
@@ -172,9 +178,10 @@ def load(
 ) -> Loaded:
     """Read, check and complete the configuration.
 
-    ``config_file`` must exist if given; else ``config/service_registry.json`` is read
-    where it exists. Relative paths count from ``directory`` (default: the working
-    directory). Raises ConfigMistakes with all mistakes.
+    If ``config_file`` is given, it must exist. Otherwise
+    ``config/service_registry.json`` is read if it exists. Relative paths start at
+    ``directory`` (default: the working directory). Raises ConfigMistakes with all
+    mistakes.
     """
     reading = _read(environ, directory or Path(), config_file)
     for name, meant in unknown_names(environ):

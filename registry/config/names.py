@@ -1,15 +1,15 @@
 """Maps misspelled keys and variables to the intended settings. Does no I/O.
 
 In the file, other spellings of a key are accepted: ``healthCheck.intervalSeconds``. In
-the environment they only cause a warning, as the variable may belong to another
-program.
+the environment, another spelling is ignored with a warning, as the variable may belong
+to another program.
 
 People derive variable names from the file's keys or from other software, or mistype
 them. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown name that has
-it. The earlier registry's names have no prefix, and an environment holds hundreds of
-other programs' variables. So without the prefix, we warn only of names that begin like
-one of ours and have a similar ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``,
-``HANA_PASWORD``.
+it. The variables that we took over from this product's predecessor have no prefix, and
+an environment holds hundreds of other programs' variables. So without the prefix, we
+warn only of names that begin like one of ours and have a similar ending:
+``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
 """
 
 import difflib
@@ -53,7 +53,8 @@ OTHER_ENV: frozenset[str] = frozenset(
 KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
 _CLIENTS_FILE = "SERVICE_REGISTRY_TOKEN_FILE"
 _REPLICAS_FILE = "SERVICE_REGISTRY_TOKENS_FILE"
-# Other software's words for our settings, which people append to our prefix.
+# People append other software's words for a setting to our prefix. This maps each such
+# word to our own setting.
 _OTHER_WORDS = {
     "ADDR": "SERVICE_REGISTRY_BIND",
     "CONFIG": "the option --config",
@@ -68,7 +69,8 @@ _OTHER_WORDS = {
     "TTL": "SERVICE_TTL",
     "XDS_PORT": "SERVICE_REGISTRY_XDS_BIND",
 }
-# Minimum similarity, from 0 to 1 as in difflib. Only typos are this similar.
+# How similar a name must be to ours to count as a typo, from 0 to 1 as in difflib.
+# There is one threshold for the name's prefix, and one for its end.
 _SIMILAR_PREFIX = 0.9
 _SIMILAR_END = 0.8
 _MAX_COMPARED_CHARS = 64
@@ -172,7 +174,8 @@ def _mistyped(letters: str, environ: Mapping[str, str]) -> str:
         ):
             continue
         found = difflib.get_close_matches(end, ends, n=1, cutoff=_SIMILAR_END)
-        # HANA_SERVICE_KEY may belong to another program.
+        # Never suggest HANA_SERVICE_KEY_FILE, as the similar HANA_SERVICE_KEY may
+        # belong to another program.
         if found and ends[found[0]] != "HANA_SERVICE_KEY_FILE":
             return ends[found[0]]
     return ""
@@ -188,7 +191,10 @@ def _key(setting: Setting) -> str:
 
 
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
-    """Map the valid endings of a name, in lower case without ``_``, to settings."""
+    """Map the rest of each name that starts with ``beginning`` to its setting.
+
+    The keys are in lower case, without underscores.
+    """
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}
     return also | {

@@ -1,8 +1,8 @@
 """Parsers that turn a variable's text or a JSON value into a typed setting.
 
 Each raises ValueError with a message that completes "<name> = <value>: ...", and with
-one argument per mistake. Both sources use the same parser, so a setting means the same
-in both. Does no I/O.
+one argument per mistake. The environment and the JSON file use the same parser, so a
+setting means the same in both. Does no I/O.
 """
 
 import ipaddress
@@ -36,11 +36,14 @@ _CONTENT = re.compile(r"-----BEGIN |srk1:|srt_[\w-]{20}")
 _WINDOWS_PATH = re.compile(r"[A-Za-z]:[\\/]")
 NO_LOGIN = "must not contain a user or password"
 MAX_TEXT_CHARS = 4096
-# Only a limit for parsing. registry.config.rules decides which sizes are allowed.
+# The most peers that the parser accepts. registry.config.rules decides which cluster
+# sizes are allowed.
 MAX_PEERS = 64
-# Limited because each health check connection is compared with every network.
+# The most networks in one setting. The address of each health check is compared with
+# every network, so the list must stay short.
 MAX_NETWORKS = 256
-# Half the length of a DNS name: the rest is for the service and its tag.
+# The longest DNS zone. It is half the maximum length of a DNS name, which leaves the
+# other half for a service and its tag.
 MAX_ZONE_CHARS = 127
 
 
@@ -98,7 +101,10 @@ def parse_flag(value: object) -> bool:
 
 
 def one_of(*choices: str, also: Mapping[str, str] | None = None) -> Parser:
-    """Build a parser of a choice of words; ``also`` maps other words to them."""
+    """Build a parser that accepts one of ``choices``.
+
+    ``also`` maps synonyms to them.
+    """
     names = Names(choices, also or {})
 
     def parse(value: object) -> str:
@@ -333,7 +339,8 @@ def items(text: str) -> list[str]:
 def networks(*, or_none: bool = False) -> Parser:
     """Build a parser of networks: comma separated text, or a list of texts.
 
-    With ``or_none``, the word none means no network, for settings with a default.
+    With ``or_none``, the word "none" gives an empty list. That lets users clear a
+    setting whose default is not empty.
     """
 
     def parse(value: object) -> tuple[str, ...]:
@@ -397,7 +404,7 @@ def _parse_url(value: object, schemes: tuple[str, ...]) -> str:
 
 
 def parse_advertise(value: object) -> str:
-    """Parse an HTTP address: a URL, or host:port, which becomes one."""
+    """Parse an HTTP address into a URL. A plain host:port gets ``http://``."""
     text = parse_text(value)
     if "://" in text:
         return parse_web_url(text)

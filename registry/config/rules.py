@@ -264,7 +264,8 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         doubts.append(f"{_named(name, origins)} {text}")
 
     check, timeout = config.health_check, "health_check.timeout_seconds"
-    # No warning if the timeout is the default: only the interval was chosen then.
+    # Warn only if the user has set the timeout. Otherwise they have merely chosen a
+    # short interval.
     if timeout in origins and check.timeout_seconds > check.interval_seconds:
         doubt(
             timeout,
@@ -337,7 +338,8 @@ def with_http_port(config: Config, port: int) -> Config:
     if config.bind_address.port != 0:
         return config
     advertise = config.cluster.advertise
-    # Only a derived address can have port 0: the parser refuses it.
+    # Only a derived address can have port 0, as the parser refuses that port in a
+    # user's value.
     if advertise.endswith(":0"):
         advertise = f"{advertise.removesuffix('0')}{port}"
     return msgspec.structs.replace(

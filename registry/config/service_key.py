@@ -1,8 +1,8 @@
 """Reads the login for SAP HANA from a service key or a mounted binding of SAP BTP.
 
 SAP's tools wrap the same fields in many ways: in `credentials`, in `uaa`, in a list of
-bindings, or as a folder with a file for each field. So we take the one object that
-holds a login, whatever is around it or inside it.
+bindings, or as a folder with a file for each field. So we search the whole structure
+for the one object that holds a login, and ignore everything else.
 """
 
 import os
@@ -22,7 +22,8 @@ MAX_FILES = 100
 XSUAA_TOKEN_PATH = "/oauth/token"
 # `cf service-key` prints this line before the key.
 _GREETING = re.compile(r"\AGetting key .*")
-# Checked before Python's URL parser, whose errors would reveal the text.
+# The token server's URL is checked with this pattern first, because the errors of
+# Python's URL parser would quote a text that may be secret.
 _URL = re.compile(
     r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:\d{1,5})?(/[!-~]*)?", re.ASCII
 )
@@ -78,7 +79,7 @@ def _read_field(file: Path) -> object:
             return parse_json(text)
     except ValueError as error:
         raise ValueError(f"{file.name} {error}") from None
-    # A password may begin with a brace, too.
+    # Ignore a parse error, as a password may also begin with a brace.
     with suppress(ValueError):
         if text.startswith("{"):
             return parse_json(text)
@@ -123,7 +124,8 @@ def _client_in(texts: dict[str, str]) -> Login:
         identity, server = f"{texts['certificate']}\n{texts['key']}\n", "certurl"
     if not texts.keys() & {"tokenurl", server}:
         raise ValueError(f"names no token server: it needs a {server} or a tokenurl")
-    # If a key has a tokenurl, its url points to an API, which must not get the secret.
+    # If a service key has a `tokenurl`, its `url` points to some other API, which must
+    # not get the secret.
     url = texts.get("tokenurl") or texts[server].strip().rstrip("/") + XSUAA_TOKEN_PATH
     return Login(texts["clientid"].strip(), secret, url.strip(), identity)
 

@@ -1,11 +1,13 @@
 """The configuration of one replica, as typed values: parsed, checked and complete.
 
 Only values and defaults are here. ``table`` lists every setting once, with its file
-key, environment name and parser; ``load`` reads defaults < JSON file < environment;
-``rules`` checks combinations and derives missing values. The structs are nested like
-the JSON file, so a dotted name means the same everywhere.
+key, environment name and parser; ``load`` reads the JSON file, and then the
+environment, which overrides it; ``rules`` checks combinations and derives missing
+values. The structs are nested like the JSON file, so a dotted name means the same
+everywhere.
 
-Pure code never sees a Config: it gets values in commands or arguments.
+Code without I/O, such as the state machine, never sees a Config. It gets the values
+that it needs in Raft commands or as arguments.
 """
 
 from typing import Literal, NamedTuple
@@ -80,7 +82,7 @@ class LoadBalancingConfig(msgspec.Struct, frozen=True):
 
 
 class ClusterSettings(msgspec.Struct, frozen=True):
-    """The members, and how they communicate. Without peers it is a cluster of one.
+    """The members, and how they communicate. No peers means a single replica.
 
     Invariant of a checked configuration: ``node_id`` and ``data_dir`` are not empty;
     ``peers`` is empty or contains ``node_id``; ``raft_bind`` is None exactly when there

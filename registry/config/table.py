@@ -3,7 +3,7 @@
 `registry serve`, `registry config` and docs/reference/configuration.md all use it, so a
 setting that is not here does not exist. After a change, run `make settings`. The
 defaults are in ``registry.config.settings``. Names without our prefix, such as
-SERVICE_TTL, are those of the earlier registry.
+SERVICE_TTL, come from this product's predecessor.
 """
 
 from dataclasses import dataclass
@@ -40,7 +40,8 @@ class Setting:
     """One setting. ``name`` is its dotted path in the file, and in Config."""
 
     name: str
-    # Empty if it can only be set in the file.
+    # The name of the environment variable. Empty if the setting exists only in the
+    # file.
     env: str
     parse: Parser
     help: str
@@ -364,7 +365,8 @@ SETTINGS: tuple[Setting, ...] = (
         parse_path,
         "the login, instead of hana.username: a service key of SAP BTP, or the folder"
         " of a mounted binding or Secret",
-        secret=True,  # People may paste the key itself in place of the file name.
+        # Hide the value, as people may paste the key itself in place of the file name.
+        secret=True,
     ),
     Setting("hana.username", "HANA_USERNAME", parse_text, "user name at SAP HANA"),
     Setting(

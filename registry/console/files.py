@@ -3,7 +3,7 @@
 The page uses the public API, with the permissions of its user. Its files contain no
 catalog data. It loads nothing from other origins, and its Content-Security-Policy
 enforces that, in case the name of a service contains HTML. The only exception is that
-the page may call the issuers at which people log in.
+the page may call the OpenID providers at which people log in.
 """
 
 import hashlib
@@ -32,7 +32,7 @@ POLICY = (
     f"default-src 'none'; script-src 'self'; style-src 'self'; {_CONNECT}; "
     "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-# Path -> file and type.
+# Maps each URL path to its file and content type.
 FILES = {
     "/": ("index.html", "text/html"),
     "/page.css": ("page.css", "text/css"),
@@ -44,9 +44,9 @@ FILES = {
 # Folders whose files are at /page/NAME: the views, and the libraries that they use.
 FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
-# Python values that are inserted into the scripts. There is no shared module for them:
-# behind a load balancer, the browser could fetch that from an older replica, which
-# would lack the file or an export.
+# Python values that are inserted into each script that needs them. We do not serve them
+# as one shared JavaScript module: behind a load balancer, the browser could fetch that
+# module from an older replica, which would lack the file or one of its exports.
 _SHARED_VALUES = {
     "/page/cluster.js": {"SILENT_MS": HEARD_WITHIN_MS, "BEHIND": BEHIND_ENTRIES},
     "/page/locks.js": {"ELECTION": ELECTION_PREFIX, "MAX_TTL_S": MAX_TTL_S},
@@ -69,7 +69,7 @@ class Console:
 
     def __init__(self, datacenter: str) -> None:
         assets = resources.files("registry.console") / "assets"
-        # Path -> content and type.
+        # Maps each URL path to its content and content type.
         self._files = {
             path: ((assets / name).read_bytes(), kind)
             for path, (name, kind) in FILES.items()
@@ -86,7 +86,10 @@ class Console:
             self._files[path] = filled, kind
 
     def file(self, request: web.Request, origins: Sequence[str]) -> web.Response:
-        """Return one of the files. The page may call ``origins``."""
+        """Return one of the files.
+
+        ``origins`` are the other sites that the page may call.
+        """
         found = self._files.get(request.path)
         if found is None:
             raise NotFound("the page has no such file")
