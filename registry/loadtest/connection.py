@@ -22,7 +22,8 @@ from registry.support.outbound.keepalive import STREAM_DEAD_S, keep_alive
 from registry.wire.reading import decode
 
 TIMEOUT_S = 5.0
-# The stream timeout, as in the client library. A replica sends a comment every 15 s.
+# How long an event stream may be silent before it counts as broken, as in the client
+# library. A replica sends a keep-alive comment every 15 s.
 SILENCE_S = 40.0
 MAX_BODY_BYTES = 16 * 1024 * 1024
 # Send no caller name. The catalog would keep a named caller for days, and keep
@@ -66,7 +67,7 @@ class Reply(NamedTuple):
 
 
 class Target:
-    """A cluster's URLs. ``logins`` maps each to its `Authorization` header."""
+    """A cluster's URLs. ``logins`` maps each URL to its `Authorization` header."""
 
     def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
         # Imported late: it loads aiohttp, which would slow down shell completion.
@@ -79,9 +80,10 @@ class Target:
 
 
 class Connection:
-    """A connection that starts at URL ``number``, and moves to the next on failure.
+    """A connection to one of the target's URLs, which moves to the next on failure.
 
-    One task may use it at a time. ``source`` is the address to connect from.
+    ``number`` is the position of the first URL to use. ``source`` is the local address
+    to connect from. Only one task may use the connection at a time.
     """
 
     def __init__(self, target: Target, number: int = 0, source: str = "") -> None:
@@ -116,10 +118,11 @@ class Connection:
         return Reply(content, int(index[1]) if index else 0)
 
     async def events(self, path: str, last_id: str = "") -> AsyncIterator[Event]:
-        """Follow a stream as the library does. Raises Failed if it breaks."""
+        """Yield the events of a stream. Raises Failed if the stream breaks."""
         headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
         headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
-        # A new stream sends the instance lists at once, unless a proxy buffers it.
+        # A new stream sends the instance lists at once, unless a proxy buffers it. So
+        # use the short timeout for its first data.
         parser, silence_s = EventParser(), SILENCE_S if last_id else TIMEOUT_S
         with self._failing():
             async with asyncio.timeout(TIMEOUT_S):
@@ -191,7 +194,9 @@ class Connection:
             failure = _failure_of(error, self.url)
             self.move()
             raise failure from None
-        except BaseException:  # A response may still be on its way.
+        # After a cancellation, a response may still arrive, so do not reuse the
+        # connection.
+        except BaseException:
             self.close()
             raise
 

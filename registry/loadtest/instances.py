@@ -9,12 +9,13 @@ from registry.model import TEST_KEY, TEST_VALUE
 from registry.state.catalog.outages.declarations import EXPECT
 
 PREFIX = "loadtest-"
-# With this metadata, an instance's end counts as neither outage nor mass expiry.
+# The metadata of test instances. With it, their removal or expiry counts as neither an
+# outage nor a mass expiry.
 MARKS = {EXPECT: "0", TEST_KEY: TEST_VALUE}
 # RFC 2544 reserves these addresses for benchmarks.
 HOSTS = IPv4Network("198.18.0.0/15")
 REMOVED_AT_ONCE = 16
-# A cleanup is given up when nothing has been removed for this time.
+# The cleanup gives up if it could not remove anything for this long.
 PATIENCE_S = 20.0
 RETRY_S = 0.5
 

@@ -8,8 +8,8 @@ from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 from registry.wire.leaks import Limits
 
-# Stop when a limit is this full. The doctor and the alerts warn at 80 %, and the load
-# can grow by a tenth in one second.
+# Stop the run when a replica has used this fraction of one of its limits. `registry
+# doctor` and the alerts warn at 80 %, and the load can grow by a tenth in one second.
 MAX_SHARE = 0.7
 TIMEOUT_S = 2.0
 _WATCHED_LIMITS = (
@@ -33,12 +33,14 @@ class Guard:
                 raise error
 
     async def _look_at(self, number: int) -> None:
-        # Behind a load balancer, a new connection may lead to another replica.
+        # Open a new connection for each check. Behind a load balancer, it may lead to
+        # another replica, so that all replicas get checked.
         connection, url = Connection(self._target, number), self._target.urls[number]
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 status = (await connection.ask("GET", "/cluster")).read(Cluster)
-                # A consistent read needs a commit, as a heartbeat does.
+                # Test that the cluster can commit: like a heartbeat, a consistent read
+                # needs a Raft commit.
                 await connection.ask(
                     "GET", f"/services/{self._service}?consistent=true"
                 )

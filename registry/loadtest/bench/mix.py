@@ -3,7 +3,8 @@
 from msgspec import Struct
 
 MAX_INSTANCES = 125_000
-# A caller watches CALLED services, and reports CALLS calls to each of their instances.
+# A caller watches CALLED services. Each of its reports has CALLS calls to each instance
+# of these services.
 CALLED, CALLS = 5, 2
 
 
@@ -18,7 +19,7 @@ class Mix(Struct, frozen=True):
 
 
 class Share(Struct, frozen=True):
-    """The part of the workload that one of the ``processes`` generates."""
+    """The part of the workload that one generator process produces."""
 
     mix: Mix
     # Service names begin with ``prefix``. ``run_id`` and ``port`` are unique to the
@@ -26,7 +27,8 @@ class Share(Struct, frozen=True):
     prefix: str
     run_id: str
     port: int
-    # Where the replicas reach us, and the address to listen on.
+    # For health checks: the host at which the replicas reach this process, and the
+    # address on which it listens.
     check_host: str
     listen_host: str
     process: int

@@ -1,8 +1,8 @@
 """The simulated clients of one process: instances, and callers that watch and report.
 
-Each instance has its own connection and schedule. A latency counts from when its
-request was due, so a stall of the cluster shows in every request that it delayed (no
-coordinated omission).
+Each instance has its own connection and schedule. Latency is measured from the time at
+which a request was scheduled, not from when it was sent. So a stall of the cluster
+shows in every request that it delayed. This avoids coordinated omission.
 """
 
 import asyncio
@@ -29,10 +29,12 @@ from registry.selection.report_times import SUCCESS_S
 from registry.support.names.addresses import host_port
 
 PER_SERVICE = 5
-# The catalog remembers a bounded number of ended services, and ours must not displace
-# the real ones. Beyond this number, services get more instances.
+# The most services that a run creates. The catalog remembers only a limited number of
+# ended services, and our test services must not displace the real ones. Beyond this
+# number, new instances join the existing services.
 MAX_SERVICES = 5_000
-# The lease is long because a replica warns of a shorter one at this check interval.
+# The check interval, and the minimum lease of a checked instance. With this interval, a
+# replica would warn about a shorter lease.
 CHECK_EACH_S, CHECKED_TTL_S = 10.0, 45.0
 RETRY_S = 1.0
 _FIRST_SOURCE = IPv4Address("127.64.0.1")
@@ -45,7 +47,7 @@ class _Registered(Struct):
 
 
 class Platform:
-    """Simulates this process's share of the services. Its callers call only these."""
+    """Simulates one process's share of the services. Its callers call only these."""
 
     def __init__(self, target: Target, share: Share) -> None:
         self.target, self.share = target, share
@@ -55,7 +57,7 @@ class Platform:
         self._size = 0
         self._server: asyncio.Server | None = None
         self.check_port = 0
-        # When each checked instance last got a check, by the path of that check.
+        # Maps the path of each instance's health check to the time of its last probe.
         self.checked_s: dict[bytes, float] = {}
         # The registry distinguishes clients by address. On Linux, each instance can use
         # its own loopback address.
@@ -63,7 +65,7 @@ class Platform:
         self.has_sources = sys.platform == "linux" and hosts == {"127.0.0.1"}
 
     async def grow(self, size: int, within_s: float) -> None:
-        """Start this process's share of ``size`` instances within ``within_s``."""
+        """Start our share of ``size`` instances, spread over ``within_s``."""
         share = self.share
         if share.mix.checked_pct and self._server is None:
             self._server = await asyncio.start_server(
@@ -83,7 +85,8 @@ class Platform:
             await deregister(connection, instance.id)
 
         self.is_stopping = True
-        # Thousands of connections that close together could cause an election.
+        # Close only a few connections at a time. Thousands that close together could
+        # cause a Raft election.
         left = await remove_all(self.target, self.instances, remove)
         if self._server is not None:
             self._server.close()
@@ -114,7 +117,8 @@ class _Instance:
         self._connection = Connection(platform.target, number, self._source)
         self._called: list[_Instance] = []
         self._report: object = None
-        # Held during a request, so that a registration cannot overtake the removal.
+        # This lock is held during each request, so that a registration in flight cannot
+        # arrive after the instance's deregistration.
         self._busy = asyncio.Lock()
         self._tasks = [asyncio.create_task(self._live(random.uniform(0, within_s)))]
 
@@ -130,12 +134,13 @@ class _Instance:
         while not await self._timed(Series.REGISTRATIONS, self._register):
             await asyncio.sleep(RETRY_S)
         mix, instances = self._mix, self._platform.instances
-        # Call the services that were newest at our start, which spreads the callers
-        # evenly.
+        # Call the services that were the newest when this instance was created. That
+        # spreads the callers evenly over the services.
         first = max(0, self._place // PER_SERVICE + 1 - CALLED) * PER_SERVICE
         self._called = instances[first : first + CALLED * PER_SERVICE]
-        # Each duty: its series, its request, the mean pause, and whether the pauses are
-        # fixed instead of random.
+        # Each recurring request has: the series that records its latency, the function
+        # that sends it, the mean pause, and True if the pauses are fixed instead of
+        # random.
         duties = [
             (Series.HEARTBEATS, self._heartbeat, mix.ttl_seconds * SHARE, True),
             (Series.LOOKUPS, self._look_up, _pause_s(mix.lookups_per_second), False),
@@ -157,9 +162,9 @@ class _Instance:
             await self._timed(series, request, max(due_s, free_s))
             due[next_one] += pause_s * (1 if is_even else random.expovariate(1))
             if series is not Series.LOOKUPS:
-                # A replica may delay a write. A real client would not queue a lookup
-                # behind it, but open another connection. So that wait does not count as
-                # latency.
+                # A replica may delay its response to a write. A real client would not
+                # queue a lookup behind that write, but would open another connection.
+                # So time spent behind a write does not count as latency.
                 free_s = time.monotonic()
 
     async def _timed(
@@ -187,7 +192,8 @@ class _Instance:
                 "port": platform.check_port,
                 "path": path.decode(),
                 "interval_seconds": CHECK_EACH_S,
-                # Otherwise the instances of a killed run would stay for an hour.
+                # Remove the instance soon after its lease expires. Otherwise the
+                # instances of a killed run would stay for an hour.
                 "remove_after_seconds": ttl_s,
             }
             body |= {"checks": [check], "ttl_seconds": max(ttl_s, CHECKED_TTL_S)}
@@ -220,7 +226,8 @@ class _Instance:
         path, last_id = f"/events?service={'&service='.join(names)}", ""
         seen: dict[str, object] = {}
         while True:
-            # A stream begins with the instances that were already registered.
+            # A stream begins with the instances that were already registered. Do not
+            # measure the latency of those events.
             is_live = False
             try:
                 async for event in connection.events(path, last_id):
@@ -232,9 +239,10 @@ class _Instance:
                 await asyncio.sleep(RETRY_S)
 
     def _see(self, event: Event, seen: dict[str, object], *, is_live: bool) -> None:
-        """Record the latency of a new registration's event.
+        """Record how long a new registration's event took to arrive.
 
-        Later events of the same instance repeat its timestamp, and are skipped.
+        The registration's metadata holds the time at which it was sent. Later events of
+        the same instance repeat that time, and are skipped.
         """
         instance = event.decoded(_Registered)
         sent = instance.metadata.get(self._platform.share.run_id)

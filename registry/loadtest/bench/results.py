@@ -8,15 +8,16 @@ from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 
-# The p99 limit for everything except lookups. If the lookup limit is higher, that
-# applies instead.
+# The p99 limit for everything except lookups. If the limit for lookups (--p99-ms) is
+# higher, it applies instead.
 OTHER_P99_MS = 1_000.0
 BUSY_PCT = 85.0
-# Abort at once if, within one second, this share of the requests fails, or this
-# percentile is too slow.
+# Abort the run at once if, within one second, more than FAILING_SHARE of the requests
+# fail, or the latency at SLOW_PERCENTILE is too high.
 FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
 
-# Why a run ended. "size" means that it reached the requested size within all limits.
+# Why a run ended. "size" means that the run reached the requested number of instances
+# without missing a limit.
 Limit = Literal["size", "cluster", "quota", "token", "generator", "interrupted"]
 # A run that ended for one of these reasons says nothing about the cluster's limit.
 UNKNOWN: tuple[Limit, ...] = ("token", "generator", "interrupted")
@@ -51,7 +52,7 @@ class Period(Struct):
 
     @classmethod
     def of(cls, tally: Tally, instances: int, at_s: float, seconds: float) -> Period:
-        """Summarize a tally."""
+        """Compute rates and percentiles from the raw measurements."""
         series = {
             one: Figures(
                 round(tally.count(one) / seconds, 1),
@@ -67,7 +68,10 @@ class Period(Struct):
 
 
 class Result(Struct):
-    """The JSON of `registry bench`. ``carries`` is the largest size that passed."""
+    """The JSON output of `registry bench`.
+
+    ``carries`` is the largest number of instances that passed.
+    """
 
     urls: list[str]
     mix: Mix
@@ -91,7 +95,7 @@ def judge_step(tally: Tally, p99_ms: float) -> None:
 
 
 def judge_second(tally: Tally, p99_ms: float) -> None:
-    """Raise Ended if one second shows overload, to protect real clients."""
+    """Raise Ended if the last second shows overload, to protect real clients."""
     requests = sum(map(tally.count, OF_CLUSTER))
     if sum(tally.failures.values()) > FAILING_SHARE * requests:
         raise blamed(tally, p99_ms, _failed(tally))

@@ -1,4 +1,8 @@
-"""Runs a benchmark: ramps up to each size, holds it, and checks the limits."""
+"""Runs a benchmark in steps.
+
+Each step ramps up to a number of instances (its *size*), holds that size, and checks
+the limits.
+"""
 
 import asyncio
 import random
@@ -20,11 +24,12 @@ from registry.loadtest.bench.worker import STALLED, TICK_S, Worker
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 
-# Bounds on the instances started per second. The rate is also capped at a tenth of the
-# current size (but not below ``FEW``), so that the guard, which checks once a second,
-# is never far behind.
+# LEAST_ADDED and MOST_ADDED bound the number of instances that are started per second.
+# That number is also capped at a tenth of the current instances, or at FEW if that is
+# more. So the load cannot grow much between two checks of the guard, which runs once a
+# second.
 LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
-# The ramp-up rate is halved if the p90 of registrations exceeds this.
+# The ramp-up rate is halved if the p90 latency of registrations exceeds this value.
 QUICK_START_MS = 200.0
 MAX_POINTS = 300
 _ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
@@ -67,8 +72,9 @@ def steps(first: int, last: int) -> Iterator[int]:
 def next_growth(added: int, size: int, second: Tally) -> int:
     """Return how many instances to start in the next second.
 
-    A TLS handshake costs as much as minutes of an instance's requests. At a fixed rate,
-    the run would measure the limit of the ramp-up instead of the size.
+    The rate adapts to the latency of registrations, because a TLS handshake costs as
+    much as minutes of an instance's requests. At a fixed rate, the run would measure
+    how fast instances can start, not how many the cluster can carry.
     """
     is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
     wanted = added + LEAST_ADDED if is_quick else added // 2
@@ -92,8 +98,9 @@ class Bench:
         self._size, self._added = 0, LEAST_ADDED
         self._began_s = self._ticked_s = self._point_s = time.monotonic()
         self._point = Tally()
-        # The generator's delays in the last seconds. A pause also slows requests that
-        # finish in later seconds.
+        # The generator's own scheduling delays in each of the last three seconds. They
+        # are kept because a pause of the generator also slows requests that finish in
+        # later seconds.
         self._delays = deque[Tally](maxlen=3)
 
     async def run(self) -> Result:
@@ -124,8 +131,8 @@ class Bench:
         guard = Guard(self._target, f"{prefix}0", before)
         await guard.look()
         run = prefix, secrets.token_hex(4), random.randrange(1_024, 65_536)
-        # An explicit check host may be a NAT in front of us, so listen on all
-        # interfaces.
+        # The address in --check-host may belong to a NAT in front of us, so listen on
+        # all interfaces in that case.
         everywhere = "::" if ":" in own_address else "0.0.0.0"
         hosts = (plan.check_host, everywhere) if plan.check_host else (own_address,) * 2
         for number in range(plan.processes):

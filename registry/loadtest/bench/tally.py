@@ -22,7 +22,8 @@ class Series(StrEnum):
     EVENTS = "events"
     # How late a health check is, compared with its interval.
     CHECKS = "checks"
-    # The generator's own delay, and each process's CPU in percent of a core.
+    # DELAY is how long the generator itself waited for a CPU. CPU is each generator
+    # process's usage, in percent of a core.
     DELAY = "delay"
     CPU = "cpu"
 
@@ -57,7 +58,10 @@ class Tally(Struct):
         return sum(self.buckets.get(series, {}).values())
 
     def percentile(self, series: Series, percent: float) -> float:
-        """Return a percentile, up to 3 % too high, or 0 without measurements."""
+        """Return a percentile, or 0 if there are no measurements.
+
+        The result can be up to 3 % too high, because of the width of the buckets.
+        """
         left = self.count(series) * percent / 100
         for bucket, count in sorted(self.buckets.get(series, {}).items()):
             if (left := left - count) <= 0:

@@ -1,8 +1,9 @@
 """The parent's interface to one load generator process (``worker_main.py``).
 
-The parent sends an order each second, and gets the tally since the last one. When the
-orders end, the process removes its instances. So it also does that if its parent is
-killed or suspended, and no load ever runs without supervision.
+Each second, the parent sends an ``Order`` with the number of instances to run. The
+worker replies with its measurements since the previous message. When these messages
+stop, the worker removes its instances. That also happens if the parent is killed or
+suspended, so no load ever runs without supervision.
 """
 
 import asyncio
@@ -18,7 +19,8 @@ from registry.loadtest.connection import Failed, Target
 TICK_S = 1.0
 # Parent and worker each give up if the other is silent for this long.
 SILENCE_S = 15.0
-# The time allowed for cleanup. Instances that are left after it expire instead.
+# How long a worker may take to remove its instances. Any instances that are left after
+# that time expire by themselves.
 CLEANUP_S = 300.0
 MAX_LINE_BYTES = 1024 * 1024
 STALLED = "a process of the load generator has ended or stalled"
@@ -26,7 +28,7 @@ MODULE = "registry.loadtest.bench.worker_main"
 
 
 class Order(msgspec.Struct):
-    """The parent's order to a worker: the total size, and the current tokens."""
+    """A message from the parent: the total number of instances, and current tokens."""
 
     size: int
     share: Share
@@ -56,7 +58,10 @@ class Worker:
         return cls(process, share)
 
     async def tick(self, size: int, target: Target) -> Tally:
-        """Order the worker to grow to ``size``, and return its tally. Raises Failed."""
+        """Send the total number of instances, and return the worker's new measurements.
+
+        Raises Failed.
+        """
         order = Order(size, self._share, dict(target.logins), target.ca_file)
         try:
             self._orders.write(msgspec.json.encode(order) + b"\n")

@@ -1,4 +1,4 @@
-"""A process of the load generator. It follows the orders of ``worker.py``."""
+"""One process of the load generator. The module ``worker`` controls it."""
 
 import asyncio
 import gc
@@ -39,8 +39,9 @@ async def _work() -> int:
                 busy = (time.process_time() - cpu_s) / (time.monotonic() - at_s)
                 platform.tally.record(Series.CPU, 100 * busy)
             cpu_s, at_s = time.process_time(), time.monotonic()
-            # Record the delay now: after a pause, slow responses and this order may be
-            # handled before the meter's timer fires.
+            # Record our own delay now. After a pause of this process, slow responses
+            # and this message may be handled before the meter's timer fires, and the
+            # cluster would get the blame.
             meter.look()
             platform.target.logins = order.logins
             tally, platform.tally = platform.tally, Tally()
@@ -64,8 +65,8 @@ class _DelayMeter:
             self.look()
 
     def look(self) -> None:
-        # After a pause, record every missed sample, just as every delayed request
-        # counts.
+        # After a pause, record a delay for every timer tick that was missed. That
+        # matches the latencies, in which every delayed request counts.
         while (late_s := time.monotonic() - self._due_s) >= 0:
             self._platform.tally.record(Series.DELAY, 1_000 * late_s)
             self._due_s += LOOK_S
@@ -76,7 +77,7 @@ if __name__ == "__main__":
     for files in (_MACOS_FILES, most):
         with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (files, most))
-    # Make full garbage collections rare: with many clients, one would look like a stall
-    # of the cluster.
+    # Make full garbage collections rare: with many clients, such a collection would
+    # look like a stall of the cluster.
     gc.set_threshold(700, 10, 1_000)
     sys.exit(uvloop.run(_work(), loop_factory=RepairedUvloop))

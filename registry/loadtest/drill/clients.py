@@ -1,7 +1,8 @@
 """The drill's clients, which write, read, watch and hold leases at a steady rate.
 
-There is one of each kind for every address, and at least three. So a replica that hangs
-stops only some of them, and a measured pause in writes is a pause of the whole cluster.
+There is one client of each kind for every address of the cluster, and at least three of
+each kind. So a replica that hangs stops only some of the clients, and if all writes
+pause, the whole cluster has paused.
 """
 
 import asyncio
@@ -27,18 +28,22 @@ from registry.wire.cluster import Cluster
 from registry.wire.explanations import History
 
 WRITES_PER_S, LOOKUPS_PER_S, READS_PER_S, LOOKS_PER_S = 20, 20, 10, 10
-# The writers keep KEPT registrations at a time. These get no heartbeats.
+# The writers keep KEPT registrations at a time, each with a lease of KEPT_TTL_S. These
+# registrations get no heartbeats.
 KEPT, KEPT_TTL_S = 100, 120.0
-# The leases get heartbeats 0.8 to 8 s apart, so even a slightly early expiry shows.
+# The drill holds LEASES leases. Each has its own heartbeat interval, from 0.8 s to 8 s,
+# so that even a slightly early expiry is noticed.
 LEASES, LEASE_TTL_S, LONGEST_PAUSE_S = 10, 10.0, 8.0
-# A lookup is tried at each address, as a client library does.
+# The timeout of a lookup at one address. The lookup then tries the next address, as a
+# client library does.
 LOOKUP_TIMEOUT_S = 2.0
 # A client returns to its original address this often, as that replica may be back.
 RETURN_S = 2.0
 RETRY_S = 0.2
-# Statuses that no fault explains, so they end the drill.
+# HTTP statuses that no fault of a replica can explain. They end the drill.
 _FATAL = (403, 429, 507)
-# Match the error code too, as an ingress without endpoints may also send a 404.
+# The error text for an unknown registration. It includes the error code, as an ingress
+# without endpoints may also send a 404.
 _UNKNOWN_ID = f"404 {UnknownServiceId.code}"
 
 
@@ -50,7 +55,10 @@ class _Listed(Struct):
 
 
 class Clients:
-    """Runs the clients, and reports what they see to the judges and to ``faults``."""
+    """Runs the clients, and passes what they see to the checkers and to ``faults``.
+
+    The checkers are ``writes`` and ``leases``.
+    """
 
     def __init__(self, target: Target, prefix: str, first: Cluster) -> None:
         self._target = target
@@ -65,8 +73,8 @@ class Clients:
         self._written_s = 0.0
         self._has_written = asyncio.Event()
         self._is_stopping = False
-        # For each watcher: the index that it has reached, and the writes it has not
-        # seen.
+        # For each watcher: the Raft index that it has reached, and the writes that it
+        # has not seen yet, as (index, time of the acknowledgement).
         self._watched = [0 for _ in self._lanes]
         self._unseen = [deque[tuple[int, float]](maxlen=KEPT) for _ in self._lanes]
         self._workers: list[asyncio.Task[None]] = []
@@ -105,7 +113,7 @@ class Clients:
         await asyncio.wait(self._watchers)
 
     async def check(self) -> bool:
-        """Read the writes and leases a last time. False if no replica could answer."""
+        """Do the final reads of writes and leases. False if no replica could answer."""
         has_read = False
         for number in self._lanes:
             with suppress(Failed):
@@ -183,7 +191,7 @@ class Clients:
         self._has_written.set()
 
     async def _read_after_write(self, connection: Connection) -> None:
-        """Read right after a write, when a replica is most likely to lack it."""
+        """Read right after a write, when a stale read is most likely."""
         # Add jitter, or the read would always follow a write at the same replica.
         await asyncio.sleep(random.uniform(0, len(self._lanes) / WRITES_PER_S))
         if not self._is_stopping:
@@ -232,7 +240,11 @@ class Clients:
         self.leases.renewed(service_id, index, sent_s)
 
     async def _read_expiries(self, connection: Connection, query: str = "") -> None:
-        """Find expiries in the history, as the next heartbeat revives the instance."""
+        """Look for lease expiries in the service's history.
+
+        The instance list would not show them reliably, as the next heartbeat revives an
+        expired instance.
+        """
         reply = await connection.ask("GET", f"/services/{self._leased}/history{query}")
         for line in reply.read(History).history:
             if kind_of(line.cause) is CauseKind.LEASE_EXPIRED:
@@ -244,7 +256,8 @@ class Clients:
         while True:
             with suppress(Failed):
                 async for event in connection.events(path, last_id):
-                    # This replica has lost contact with the leader.
+                    # An "age" event means that this replica has lost contact with the
+                    # leader, so switch to the next replica.
                     if event.kind == "age":
                         connection.move()
                     last_id = event.id or last_id

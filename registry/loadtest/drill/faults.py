@@ -1,8 +1,9 @@
 """Detects when a fault begins and ends, and records its effects on clients. No I/O.
 
-A fault begins with the first sign of trouble. It ends when all replicas are back: there
-was no sign for some time, and each replica has applied everything written up to the
-last sign.
+A fault begins with the first sign of trouble, such as a new leader or a replica that
+does not respond. It ends when all replicas are back. That means that there was no new
+sign of trouble for some time, and that each replica has applied everything that was
+written up to the last sign.
 """
 
 from collections import deque
@@ -14,13 +15,15 @@ from registry.support.wording.enumerations import listed
 from registry.wire.cluster import LEADER_SILENT, Cluster
 
 QUIET_S = 3.0
-# A stopping leader hands over first, and then looks healthy while its clients leave.
-# systemd and Kubernetes allow it this long.
+# How long to wait for further signs of trouble if a former leader has not been seen to
+# go away. A stopping leader hands over first, and then looks healthy while its clients
+# leave. systemd and Kubernetes give it this long to stop.
 STOP_S = 30.0
 # A member counts as away after this much silence. Followers send each other a message
 # every second.
 SILENT_MS = 3_000
-# Effects up to this long before the first sign also count towards a fault.
+# Effects on clients up to this long before the first sign of trouble also count towards
+# the fault.
 BEFORE_S = 1.0
 MAX_SIGNS = 5
 _NOT_BACK = {LEADER_SILENT, "lagging", "joining"}
@@ -47,7 +50,7 @@ class Fault(Struct):
 
 
 class Faults:
-    """The faults of one drill. Times count from its start."""
+    """The faults of one drill. Times are seconds since the start of the drill."""
 
     def __init__(self, first: Cluster) -> None:
         self.status = first
@@ -59,12 +62,13 @@ class Faults:
         self._recent: deque[tuple[float, Effect, float]] = deque()
         self._sign_s, self._sign_index = 0.0, 0
         self._applied: dict[str, int] = {}
-        # The replicas that lost leadership, and those that were away, in this fault.
+        # During the current fault: the replicas that lost the leadership, and the
+        # replicas that were unavailable.
         self._replaced: set[str | None] = set()
         self._away: set[str] = set()
 
     def felt(self, effect: Effect, value: float, now_s: float) -> None:
-        """Note an effect on the drill's clients."""
+        """Record an effect on the drill's clients, such as a failed lookup."""
         for fault in filter(None, (self.overall, self.current)):
             fault.add(effect, value)
         self._recent.append((now_s, effect, value))
@@ -72,7 +76,7 @@ class Faults:
             self._recent.popleft()
 
     def trouble(self, sign: str, now_s: float) -> None:
-        """Note a sign of a fault."""
+        """Record a sign of trouble. The first sign begins a new fault."""
         if self.current is None:
             self.current = Fault(round(now_s, 1), [])
             for _, effect, value in self._recent:
@@ -91,7 +95,8 @@ class Faults:
         if status.leader and status.term >= self.status.term:
             self.status = status
         if sign := sign_in(status):
-            # It has just returned, and has not heard from the others yet.
+            # This replica has just returned, and has not heard from the others yet. So
+            # do not report the others as away.
             if status.node_id in self._away:
                 sign = f"{status.node_id} was away"
             elif 2 * len(away := _away_in(status)) < len(status.members):

@@ -10,7 +10,7 @@ KEPT_RENEWALS = 100
 
 
 class Expected(NamedTuple):
-    """What a consistent read must and may list, given the writes sent before it."""
+    """What a consistent read must list, and what it may list, given earlier writes."""
 
     present: frozenset[int]
     possible: frozenset[int]
@@ -18,16 +18,18 @@ class Expected(NamedTuple):
 
 
 class Writes:
-    """Checks consistent reads against numbered registrations that last ``ttl_s``.
+    """Checks that consistent reads include all acknowledged writes.
 
-    A write that some read missed is *lost* if the latest read missed it, too. Otherwise
-    the earlier read was *stale*.
+    The writes are numbered registrations with a lease of ``ttl_s``, and their removals.
+    If a read misses a write and the latest read also misses it, the write is *lost*. If
+    the latest read has it, the earlier read was *stale*.
     """
 
     def __init__(self, ttl_s: float) -> None:
         self._sure_s = ttl_s * SURE_SHARE
         self._next_number = 0
-        # The acknowledged registrations, oldest first, and when each was sent.
+        # Maps the number of each acknowledged registration to the time at which it was
+        # sent, oldest first.
         self.present: dict[int, float] = {}
         self._unknown: set[int] = set()
         # The writes that a read has missed, by number and kind. The value is True if
@@ -36,30 +38,33 @@ class Writes:
         self.acknowledged = self.reads = 0
 
     def registering(self) -> int:
-        """Return the number of a registration that is sent now."""
+        """Assign a number to a registration that is about to be sent, and return it."""
         self._next_number += 1
         self._unknown.add(self._next_number)
         return self._next_number
 
     def registered(self, number: int, sent_s: float) -> None:
-        """The cluster has acknowledged the registration."""
+        """Record that the cluster has acknowledged a registration."""
         self._unknown.remove(number)
         self.present[number] = sent_s
         self.acknowledged += 1
 
     def removing(self) -> int:
-        """Return the oldest registration, whose removal is sent now."""
+        """Choose the oldest registration for removal, and return its number."""
         del self.present[number := next(iter(self.present))]
         self._unknown.add(number)
         return number
 
     def removed(self, number: int) -> None:
-        """The cluster has acknowledged the removal."""
+        """Record that the cluster has acknowledged a removal."""
         self._unknown.remove(number)
         self.acknowledged += 1
 
     def reading(self) -> Expected:
-        """Call this before a consistent read is sent."""
+        """Return what a consistent read must list.
+
+        Call this before the read is sent.
+        """
         present = frozenset(self.present)
         return Expected(present, present | self._unknown, self._next_number + 1)
 
@@ -75,7 +80,7 @@ class Writes:
                 self._note(number, "removal", is_missed=number in removed)
 
     def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
-        """Return the lost writes if ``is_lost``, else those that stale reads missed."""
+        """Return the lost writes, or else the writes that stale reads missed."""
         return [write for write, lost in self._missed.items() if lost == is_lost]
 
     def _note(self, number: int, kind: str, *, is_missed: bool) -> None:
@@ -84,11 +89,15 @@ class Writes:
 
 
 class Leases:
-    """Detects early expiries by comparing each with the renewals logged before it."""
+    """Detects leases that expire too early.
+
+    Each expiry is compared with the renewals that precede it in the Raft log.
+    """
 
     def __init__(self, ids: Collection[str], ttl_s: float) -> None:
         self._sure_s = ttl_s * SURE_SHARE
-        # The index of each acknowledged renewal, and when it was sent.
+        # For each lease: the Raft index of each acknowledged renewal, and when that
+        # renewal was sent.
         self._renewals = {
             one: deque[tuple[int, float]](maxlen=KEPT_RENEWALS) for one in ids
         }
@@ -103,19 +112,23 @@ class Leases:
         return bool(self._renewals[service_id])
 
     def renewed(self, service_id: str, index: int, sent_s: float) -> None:
-        """The cluster has acknowledged a renewal."""
+        """Record that the cluster has acknowledged a renewal."""
         self._renewals[service_id].append((index, sent_s))
         self.renewals += 1
 
     def vanished(self, service_id: str, now_s: float) -> None:
-        """A heartbeat has found no registration, so the lease must begin again."""
+        """Record that a heartbeat has found no registration.
+
+        If the lease was still valid, the registration counts as lost. In any case, the
+        instance must register again.
+        """
         renewals = self._renewals[service_id]
         if now_s - renewals[-1][1] < self._sure_s:
             self.lost.append(service_id)
         renewals.clear()
 
     def expired(self, service_id: str, index: int, now_s: float) -> None:
-        """The history shows an expiry, which was at ``now_s`` or before."""
+        """Check an expiry from the history. It happened at ``now_s`` or earlier."""
         if (service_id, index) not in self._judged:
             self._judged.add((service_id, index))
             before = [s for at, s in self._renewals.get(service_id, ()) if at < index]

@@ -16,7 +16,8 @@ from registry.wire.cluster import Cluster
 
 # The clients run this long before the first fault, so that there are writes to lose.
 WARM_UP_S = 2.0
-# A fault must become visible within this time after the command has ended.
+# After the user's fault command has exited, the drill must see a fault within this
+# time. Otherwise it gives no verdict.
 SHOWS_S = 30.0
 LOOK_S = 0.1
 MAX_EXAMPLES = 10
@@ -30,7 +31,8 @@ class Plan(Struct, frozen=True):
     prefix: str
     faults: float
     seconds: float
-    # The timeout for the command, and then for the replicas to recover.
+    # The timeout for ``command``, which causes a fault. The replicas then get the same
+    # time to recover.
     patience_s: float
     command: Sequence[str] = ()
 
