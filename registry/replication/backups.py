@@ -1,15 +1,16 @@
 """Manages the directory of snapshots that `registry snapshot save DIR` fills.
 
-The content of the files decides which snapshot is the newest. Their names are times,
-and a clock may have been wrong.
+The content of the files decides which snapshot is the newest. A file's name contains
+the time of the backup, but the clock may have been wrong.
 
 1. Within one cluster, the snapshot with the later term and index is newer, as in Raft.
 2. The id of a restored cluster records the cluster that its catalog came from. The
    restored cluster is newer than that origin. It is also newer than the clusters that
    began after the origin and existed at the time of the restore, because the operator
    chose not to restore those.
-3. In all other cases the operator must choose. A cluster that began with empty disks
-   knows only what was registered since; two clusters may also save into one directory.
+3. In all other cases the operator must choose. For example, a cluster that began with
+   empty disks has only what was registered since its start. Or two unrelated clusters
+   may save into one directory.
 
 Only the first and last frame of each file are read, as there may be hundreds of large
 files. That detects a truncated file, but not damage in the middle of a file.
@@ -49,19 +50,19 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# Suffixes for a file that is kept because it is the last one with verified content,
-# keys or tokens.
+# File name suffixes for an older snapshot that is kept because it is the last with
+# verified content, the last with keys, or the last with tokens.
 SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
-# At least this many snapshots of other clusters are kept.
+# The minimum number of snapshots of other clusters that pruning keeps.
 OTHERS = 10
-# If the disk has no room for this many more snapshots, only OTHERS snapshots of other
-# clusters are kept.
+# The disk counts as nearly full if it has no room for this many more snapshots. Then
+# pruning keeps only OTHERS snapshots of other clusters.
 ROOM = 2
 # How many names are tried for a new file.
 MAX_TRIED = 60
-# How many files are read in full, to help the operator choose.
+# The most candidate files that are read in full, to help the operator choose one.
 MAX_SHOWN = 5
 
 
@@ -84,7 +85,7 @@ class Saved:
 
     @property
     def at_ms(self) -> int:
-        """When it was saved, by the replica's clock or else by the file's name."""
+        """When the snapshot was saved, from its metadata or else from its name."""
         if self.meta.saved_at_ms:
             return self.meta.saved_at_ms
         with suppress(ValueError):
@@ -115,17 +116,18 @@ class Pruned:
     others: int
     other_clusters: int
     damaged: dict[str, str]
-    # How many older snapshots of the cluster have a later time in their names.
+    # How many older snapshots of the cluster have a later time in their names than the
+    # file just saved, because a clock was wrong.
     misnamed: int
-    # The cluster's newest snapshot with a higher index than the file just saved, which
-    # means that writes were lost. Empty if there is none.
+    # The name of the cluster's newest snapshot that has a higher index than the file
+    # just saved. Such a snapshot shows that writes were lost. Empty if there is none.
     lost: str
-    # The newest snapshot of a former cluster, or empty. It is set only at the first
-    # snapshot of a cluster that was not restored from any former one, since all disks
-    # may then have been lost.
+    # The name of a former cluster's newest snapshot, or empty. It is set only when a
+    # cluster saves its first snapshot and was not restored from any cluster in the
+    # directory. In that case, all disks may have been lost.
     former: str
-    # Older snapshots that were kept because they have something that the new one lacks,
-    # keyed by that thing.
+    # Older snapshots that were kept because they have a part that the new snapshot
+    # lacks. The key names the part: "verified", "keys" or "tokens".
     restorable: dict[str, Path]
 
 
@@ -140,12 +142,13 @@ class Candidate:
 
 
 class Undecided(ArchiveRefused):
-    """Only the operator can say which snapshot is right."""
+    """The files do not show which snapshot is the newest. The operator must choose."""
 
     def __init__(self, why: str, candidates: Sequence[Candidate], more: int) -> None:
         super().__init__(why)
         self.candidates = candidates
-        # How many further clusters are not shown. Their snapshots are smaller.
+        # How many more clusters there are besides the candidates. They are left out
+        # because their snapshots are the smallest.
         self.more = more
 
 
@@ -156,7 +159,8 @@ class Newest:
     saved: Saved
     # The previous snapshot, in case the newest cannot be used.
     former: Saved | None
-    # The number of older snapshots of the cluster that have a later time.
+    # How many older snapshots of the cluster have a later save time than ``saved``,
+    # because a clock was wrong.
     later: int
     # Names of damaged files, with the reason.
     damaged: dict[str, str]
@@ -170,7 +174,8 @@ def name_at(now: datetime) -> str:
 def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
     """Reserve an unused name for a file, even if another job saves at the same time.
 
-    The name holds ``now``, or one of the next seconds. Raises ArchiveRefused.
+    The name contains the time ``now``, or the next free second if that name is taken.
+    Raises ArchiveRefused.
     """
     for second in range(MAX_TRIED):
         path = directory / name_at(now + timedelta(seconds=second))
@@ -186,12 +191,14 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
 
 
 def set_aside(path: Path, summary: Summary) -> Path | None:
-    """Keep the snapshot at ``path`` if the new snapshot may hold less.
+    """Keep the old snapshot at ``path`` if the new one may contain less.
 
-    The new snapshot's cluster may have begun with empty disks, or may have lost writes.
-    The last snapshot whose content was verified stays, too, as does the last one with
-    keys or tokens. Returns the old file's second name, in the same directory. At most
-    OTHERS files are set aside. Raises ArchiveRefused.
+    ``summary`` describes the new snapshot, whose cluster may have begun with empty
+    disks, or may have lost writes. The old snapshot is also kept if it has verified
+    content, keys or tokens that the new snapshot lacks.
+
+    Returns the name under which the old file is kept, in the same directory, or None.
+    At most OTHERS files are set aside. Raises ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
@@ -229,7 +236,7 @@ def _link(path: Path, aside: Path) -> None:
 
 
 def names_in(directory: Path) -> list[str]:
-    """Return the snapshots with names from ``name_at``. Raises ArchiveRefused."""
+    """List the file names in the format of ``name_at``. Raises ArchiveRefused."""
     with refusing(directory):
         return sorted(e.name for e in directory.iterdir() if _SAVED.fullmatch(e.name))
 
@@ -257,8 +264,9 @@ def find(directory: Path) -> SnapshotListing:
 def remove_unfinished(directory: Path, name: str = "") -> None:
     """Remove the unfinished files that killed processes have left.
 
-    A full disk would otherwise never have room again. Without ``name``, this covers all
-    names from ``name_at``. Errors are ignored, because the next write reports them.
+    Otherwise a disk that they have filled would stay full. ``name`` is the snapshot
+    whose unfinished files are removed. If it is empty, all names in the format of
+    ``name_at`` match. Errors are ignored, because the next write reports them.
     """
     with suppress(OSError):
         for part in directory.iterdir():
@@ -273,15 +281,17 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
 def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned:
     """Remove old snapshots from the directory of ``just_saved``, but never that file.
 
-    The newest ``keep`` snapshots of its cluster are kept. The same number is kept for
-    all other clusters together: first the newest of each, then the second of each. So a
-    new cluster does not push out the former cluster's snapshots. If there are more
-    clusters than that, those whose newest snapshot is the smallest are removed first.
-    The number for other clusters is at least OTHERS, and exactly OTHERS if the disk is
-    nearly full. Damaged files are not counted, and are kept.
+    ``keep`` is the number of snapshots to keep of that file's cluster, newest first.
 
-    For each thing that the new file's ``summary`` lacks, the cluster's newest older
-    file that has it is kept, too. Raises ArchiveRefused.
+    All other clusters share a separate quota, so that a new cluster does not push out
+    the former cluster's snapshots. The quota is the larger of ``keep`` and OTHERS, or
+    just OTHERS if the disk is nearly full. It is filled with the newest snapshot of
+    each cluster, then the second newest of each, and so on. If there are more clusters
+    than the quota allows, the clusters with the smallest newest snapshot are removed
+    first. Damaged files are not counted, and are kept.
+
+    If the new file's ``summary`` lacks verified content, keys or tokens, the cluster's
+    newest file that has the missing part is also kept. Raises ArchiveRefused.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -291,7 +301,8 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
         raise ArchiveRefused(f"{just_saved} is gone, or damaged already")
     others = [files for files in clusters if files is not own]
     (index,) = (one.meta.index for one in own if one.path == just_saved)
-    # If the disks went back in time, the lost snapshots count as another cluster.
+    # A snapshot with a higher index than the new file shows that the cluster has lost
+    # writes. Treat such snapshots as those of another cluster.
     lost = [one for one in own if one.meta.index > index]
     own = [one for one in own if one.meta.index <= index]
     others += [lost] if lost else []
@@ -334,13 +345,13 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
 
 
 def _continues(own: list[Saved], others: list[list[Saved]]) -> bool:
-    """True if a cluster was restored from one of the others, or is the only one."""
+    """True if ``own`` was restored from one of ``others``, or if there are none."""
     cluster_id = own[0].cluster_id
     return not others or any(came_from(cluster_id, o[0].cluster_id) for o in others)
 
 
 def _in_turn(clusters: list[list[Saved]]) -> Iterator[Saved]:
-    """Yield the newest of each cluster, then the second of each, and so on."""
+    """Yield each cluster's newest snapshot, then each one's second newest, etc."""
     for row in zip_longest(*sorted(clusters, key=_size_bytes, reverse=True)):
         yield from (file for file in row if file is not None)
 
@@ -387,7 +398,7 @@ def newest_in(directory: Path) -> Newest:
 
 
 def _last_cluster(clusters: list[list[Saved]]) -> list[Saved] | None:
-    """Return the snapshots of the cluster that follows all others, if there is one."""
+    """Return the snapshots of the cluster that succeeded all others, or None."""
     for files in clusters:
         others = [other for other in clusters if other is not files]
         is_last = all(_is_after(files, other) for other in others)
@@ -403,7 +414,11 @@ def _is_after(files: list[Saved], other: list[Saved]) -> bool:
 
 
 def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
-    """Return the other clusters that no restore has abandoned in favor of this one."""
+    """Return the other clusters that could still be the newest.
+
+    A cluster is ruled out if a restore that led to the cluster of ``files`` replaced
+    it.
+    """
     while others:
         origin = next(
             (o for o in others if came_from(files[0].cluster_id, o[0].cluster_id)), None
@@ -411,7 +426,8 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
         if origin is None:
             # Earlier versions did not record the origin.
             return others if len(others) > 1 else []
-        # The operator saw the later snapshots, and still went back to the origin.
+        # When restoring the origin, the operator saw the clusters with later snapshots
+        # and rejected them. Only clusters older than the origin remain.
         others = [o for o in others if o is not origin and o[0].at_ms < origin[0].at_ms]
         files = origin
         if first_index(files[0].cluster_id) == 1:

@@ -1,4 +1,4 @@
-"""Proposes the commands of many requests together, whatever their protocol."""
+"""Batches the commands of many requests, from any protocol, into one proposal."""
 
 import asyncio
 from collections.abc import Callable
@@ -34,7 +34,7 @@ class _Group(msgspec.Struct):
 
 
 class CommandGroups:
-    """Batches the commands of two turns of the event loop into one proposal."""
+    """Batches the commands from two event loop iterations into one proposal."""
 
     def __init__(
         self,
@@ -43,12 +43,17 @@ class CommandGroups:
         *,
         counts_bytes: bool = False,
     ) -> None:
-        """``queue`` counts a group's commands, or its bytes if ``counts_bytes``."""
+        """Set up batching, with an optional ``queue`` to limit the writes in flight.
+
+        A group takes one place in the queue per command, or one per byte if
+        ``counts_bytes`` is True.
+        """
         self._counts_bytes = counts_bytes
         self._proposals = proposals
         self._queue = queue
-        # The groups that are still gathering, by schema. Schemas are not mixed, because
-        # one that is not agreed yet would get the whole group refused.
+        # The groups that still accept commands, by schema. A group never mixes schemas:
+        # a command whose schema the cluster has not agreed on yet would get the whole
+        # group refused.
         self._open: dict[int, _Group] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -64,10 +69,11 @@ class CommandGroups:
         deadline_s: float,
         extra_bytes: int = 0,
     ) -> tuple[Outcomes, int]:
-        """Add a command to a group. Return the group's future, and its position.
+        """Add a command to a group. Return the group's future and the position in it.
 
         The command is withdrawn if ``is_abandoned`` returns True before it is proposed.
-        A command that takes long to apply counts as ``extra_bytes`` larger.
+        ``extra_bytes`` is added to the command's size, so that fewer commands that are
+        slow to apply fit into one group.
         """
         group, encoded = self._open.get(command.schema), encode(command)
         size_bytes = len(encoded) + extra_bytes
@@ -86,8 +92,8 @@ class CommandGroups:
         return group.answer, len(group.commands) - 1
 
     async def _propose(self, group: _Group) -> None:
-        # A burst's first request wakes the loop, and the others are read a turn later.
-        # Without this wait they would need another entry of the log.
+        # The first request of a burst wakes the event loop, and the other requests are
+        # read one iteration later. Wait for them, so that they share this log entry.
         await asyncio.sleep(0)
         self._open.clear()
         count, deadline_s = len(group.commands), group.deadline_s

@@ -1,7 +1,8 @@
 """Confirms that this replica has applied every acknowledged write, for any client.
 
-Even a client with an invalid token can trigger a confirmation. So a confirmation never
-writes to the log, and all callers share at most 100 rounds a second.
+Even a client with an invalid token can trigger a confirmation. To prevent abuse, a
+confirmation never writes to the log, and concurrent callers share one round trip to the
+leader (a "round"). There are at most 100 rounds a second.
 """
 
 import asyncio
@@ -15,7 +16,10 @@ APART_S, WITHIN_S = 0.01, 1.0
 
 
 class Confirmations:
-    """Shares rounds among callers. A caller only joins a round that has not begun."""
+    """Lets concurrent callers share one round trip to the leader.
+
+    A caller only joins a round trip that has not begun yet.
+    """
 
     def __init__(self, consensus: Consensus) -> None:
         self._consensus = consensus

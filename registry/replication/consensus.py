@@ -44,7 +44,7 @@ class _Change(Protocol):
 
 
 class ReplicaConsensus:
-    """Implements ``Operated`` over one replica, on its loop."""
+    """Implements the ``Operated`` protocol for one replica, on its event loop."""
 
     def __init__(
         self,
@@ -166,7 +166,7 @@ class ReplicaConsensus:
             self._view = None
 
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
-        """Wait for an index; see ``Consensus``."""
+        """Wait until this replica has applied an index; see ``Consensus``."""
         return await self._replica.wait_applied(index, deadline_s=deadline_s)
 
     async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
@@ -174,11 +174,14 @@ class ReplicaConsensus:
         return await self._replica.wait_stored(index, deadline_s=deadline_s)
 
     def may_apply(self, part: bytes) -> bool:
-        """Search the end of the log; see ``Consensus``."""
+        """True if a log entry yet to be applied may contain ``part``.
+
+        See ``Consensus``.
+        """
         return self._replica.may_apply(part)
 
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
-        """Return the state as a file; see ``Operated``."""
+        """Stream the state as a snapshot file; see ``Operated``."""
         try:
             return self._replica.save(at_ms, edit)
         except cluster_errors.ClusterError as error:
@@ -197,8 +200,8 @@ class ReplicaConsensus:
                     for m in view.members
                 )
                 view = replace(view, members=tuple(members))
-            # Skip the peers that refuse this replica: ``waiting_for`` already names
-            # them, with the reason.
+            # Skip the peers that refuse this replica's connection: ``waiting_for``
+            # already names those peers, with the reason.
             unreported = {
                 peer: trouble.text
                 for peer, trouble in problems.items()

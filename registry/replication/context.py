@@ -1,4 +1,4 @@
-"""What the use cases and the background tasks of one replica share."""
+"""The objects that a replica's request handlers and background tasks share."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ from registry.state.keys.machine import KeysMachine
 from registry.state.locks.machine import LocksMachine
 from registry.wire.versions import NONE_YET
 
-# The deadline of a command that no client waits for.
+# The timeout for a background task's command, which no client waits for.
 DEADLINE_S = 5.0
 
 _FULL = {
@@ -56,7 +56,7 @@ _FULL = {
 
 
 class Observer(DutyObserver, RoutingObserver, Protocol):
-    """Counts what happens, for the metrics."""
+    """Counts the events of background tasks and routing, for the metrics."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -81,7 +81,7 @@ class ReplicaContext:
     overload: Overload = field(default_factory=Overload)
 
     def write_rules(self) -> SchemaRules:
-        """Return the catalog's rules, or those that a new cluster will agree on."""
+        """Return the catalog's schema rules, or the newest if none is agreed yet."""
         rules = self.catalog.rules
         return rules if rules.schema > NONE_YET else rules_of(SCHEMA)
 
@@ -93,9 +93,11 @@ class ReplicaContext:
         command: Drain | Expect | ReportSync | SetPolicy,
         deadline_s: float,
     ) -> Applied[Outcome]:
-        """Propose a client's command. At a limit, retry in the reserve if allowed.
+        """Propose a client's command that counts against one of the catalog's limits.
 
-        Raises like ``Proposals``, and the limit's own error if the limit is reached.
+        If the limit is reached, the command is retried with the limit's reserve,
+        provided that the user's quota allows it. Raises the same errors as
+        ``Proposals``, and the limit's own error if there is no room.
         """
         code, error, text = _FULL[limit]
         while True:
@@ -111,6 +113,6 @@ class ReplicaContext:
     async def propose(
         self, command: Proposable, within_s: float = DEADLINE_S
     ) -> Outcome:
-        """Replicate a command of a background task. Raises like ``Proposals``."""
+        """Replicate a background task's command. Raises the errors of ``Proposals``."""
         deadline_s = self.clock.now_s() + within_s
         return (await self.proposals.propose(command, deadline_s=deadline_s)).outcome

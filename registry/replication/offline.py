@@ -27,16 +27,17 @@ from registry.replication.snapshot_files import (
 
 
 def came_from(cluster_id: str, former_id: str) -> bool:
-    """True if a restored cluster began with the catalog of another.
+    """True if ``cluster_id`` was restored from a snapshot of ``former_id``.
 
-    The ids of clusters that earlier versions restored do not record their origin.
+    Always False for a cluster that an earlier version restored, because its id does not
+    record the origin.
     """
     is_restored = first_index(cluster_id) > 1
     return is_restored and int(cluster_id[8:12], 16) == origin_mark(former_id)
 
 
 def origin_mark(cluster_id: str) -> int:
-    """Return the 16 bits of a restored cluster's id that say where it came from."""
+    """Return the 16-bit hash by which a restored cluster's id names this origin."""
     return zlib.crc32(cluster_id.encode()) & 0xFFFF
 
 
@@ -115,7 +116,8 @@ def _begin(state: LoadedState, files: DirectoryFiles, former: Summary) -> Summar
     """Begin a new cluster with the catalog of a former one.
 
     The new id records that origin (see ``came_from``), and begins with a checksum of
-    the state, so that `registry doctor` recognizes clusters that began with one state.
+    the state, so that `registry doctor` recognizes clusters that were restored from the
+    same state.
     """
     checksum = 0
     for chunk in state.ledger.snapshot():
@@ -146,7 +148,7 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _hand_over(directory: Path) -> None:
-    """If run as root, give the files to the directory's owner, the replica's user."""
+    """If run as root, chown the files to the directory's owner (the replica's user)."""
     owner = directory.stat()
     if os.geteuid() == 0 != owner.st_uid:
         for file in directory.iterdir():

@@ -41,7 +41,10 @@ class ProposalObserver(Protocol):
     """Counts the proposals by result. It must not block."""
 
     def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
-        """``result``: ``committed``, ``refused``, ``withdrawn`` or an error's code."""
+        """Count ``count`` proposals with this result.
+
+        ``result`` is ``committed``, ``refused``, ``withdrawn`` or an error's code.
+        """
 
 
 class Proposals:
@@ -53,9 +56,9 @@ class Proposals:
         self._consensus = consensus
         self._clock = clock
         self._observer = observer
-        # Called before each command, so that batched heartbeats join the same log
-        # entry. If it returns True, the command waits one turn of the loop to let them
-        # go first.
+        # A hook that runs before each command, so that batched heartbeats can join the
+        # same log entry. If it returns True, the command waits one iteration of the
+        # event loop, which lets the heartbeats go first.
         self.before_each: Callable[[], bool] = lambda: False
 
     def has_leader(self) -> bool:
@@ -73,7 +76,8 @@ class Proposals:
     ) -> Applied[Outcome]:
         """Replicate one command. Raises a NotReplicated error, or OutcomeUnknown.
 
-        ``alone`` is False for the command that ``before_each`` itself proposes.
+        ``alone=False`` skips the ``before_each`` hook. It is for the command that the
+        hook itself proposes.
         """
         if alone and self.before_each():
             await asyncio.sleep(0)

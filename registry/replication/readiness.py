@@ -22,14 +22,14 @@ from registry.errors import (
 from registry.ports import ClusterView
 from registry.wire.cluster import LEADER_SILENT
 
-# If the leader is silent for longer than this, responses include their age.
+# If the leader is silent for longer than this, responses say how stale they may be.
 SILENT_AFTER_S = 1.0
-# A cluster that began empty is new for this long.
+# How long a cluster that began with an empty catalog counts as new.
 NEW_FOR_S = 1_800.0
 
 DISK_FAILED = "disk_failed"
 DISK_LOW = "disk_low"
-# The leader holds evictions back, because many leases end at once (mass expiry).
+# The leader postpones evictions, because many leases expired at once (mass expiry).
 EVICTIONS_HELD = "evictions_held"
 
 
@@ -65,9 +65,10 @@ def lag_text(view: ClusterView) -> str:
 def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None:
     """Return why this replica must not get traffic now, or None if it may.
 
-    Reads work without a quorum. So a silent leader, a full disk and lag count only if
-    ``leader_required``, which is for callers that want to write. Lag also counts if a
-    majority is near the leader, and can take over this replica's clients.
+    Reads work without a quorum. Therefore a silent leader, a full disk or lag makes the
+    replica unready only if ``leader_required`` is True, which callers set if they want
+    to write. Lag also makes it unready if a majority of the members is up to date,
+    because they can take over its clients.
     """
     if view.stopping:
         return Stopping("this replica is shutting down")

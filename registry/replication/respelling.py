@@ -1,9 +1,10 @@
 """After the upgrade to schema 6, the leader merges the spellings of each address.
 
-From that schema on, the catalog compares addresses by value, so new registrations do
-not need this. Instances that were registered earlier under a non-canonical spelling are
-moved by log commands, in batches (`catalog/instances/merging.py`). The same applies to
-the state from an older snapshot.
+From that schema on, the catalog compares addresses by value, so new registrations need
+no merging. Instances that were registered earlier under a non-canonical spelling are
+moved to the canonical address by log commands, in batches
+(`catalog/instances/merging.py`). So are instances that were restored from an older
+snapshot.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from registry.replication.context import ReplicaContext
 from registry.state.catalog.commands import Key, Respell
 from registry.state.catalog.instances.merging import canonical
 
-# The keys in one command, which takes a few milliseconds to apply.
+# The most instance keys in one command. Such a command takes a few ms to apply.
 KEYS_AT_ONCE = 100
 # The pause between two checks of whether the upgrade is finalized, and after a failure.
 LOOK_EACH_S = 1.0
@@ -54,7 +55,11 @@ class Respelling:
         return True
 
     async def _others(self) -> list[Key]:
-        """Return the non-canonical keys. Drains come first, to stay in effect."""
+        """Return the keys whose address is not in canonical form.
+
+        The keys of drains come first, so that a drain still applies to its instance
+        after the instance has moved.
+        """
         found: dict[Key, None] = {}
         drained = (key for key, _ in self._catalog.drains.all())
         lane = self._context.pacer.lane("respelling")

@@ -15,12 +15,12 @@ from registry.model import Registration
 from registry.replication.context import ReplicaContext
 from registry.state.catalog.commands import Separate, Separation
 
-# The registrations in one command, which takes a few milliseconds to apply.
+# The most registrations in one command. Such a command takes a few ms to apply.
 ITEMS_AT_ONCE = 100
 # The pause between two checks of whether the upgrade is finalized, and after a failure.
 LOOK_EACH_S = 0.25
 
-# Returns ``machine`` of a registration that was stored without that field.
+# Computes the ``machine`` field for a registration that was stored without it.
 MachineOf = Callable[[Registration], tuple[str, ...]]
 
 _log = structlog.stdlib.get_logger("registry")

@@ -17,7 +17,10 @@ class Shared[T](asyncio.Future[T]):
     def begin(
         self, work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]
     ) -> None:
-        """Start the task that resolves this future. Cancelling it cancels callers."""
+        """Start the task that resolves this future.
+
+        If the task is cancelled, the callers that wait for the future are cancelled.
+        """
 
         def end(task: asyncio.Task[None]) -> None:
             tasks.discard(task)

@@ -68,13 +68,16 @@ class Summary:
 
     @property
     def left_out(self) -> dict[str, int]:
-        """The missing parts. Tokens come first, as a file with them is complete."""
+        """Maps each part left out of the backup to its number of missing entries.
+
+        Tokens come first, because a backup that includes the tokens is complete.
+        """
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
 
     @property
     def lacks(self) -> list[str]:
-        """What this file lacks. An older file that has it must be kept."""
+        """The parts that this file lacks. An older file with them must be kept."""
         return [VERIFIED] if self.unverified else list(self.left_out)
 
 
@@ -148,7 +151,7 @@ def has(what: str, path: Path) -> bool:
 
 
 def load(path: Path) -> tuple[LoadedState, Summary]:
-    """Read a saved file for a restore. Raises FileRefused, or its subclass."""
+    """Read a saved file for a restore. Raises FileRefused or FileNewer."""
     state = LoadedState()
     try:
         with (
@@ -173,7 +176,8 @@ def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
         verify(file)
     except SnapshotDamaged as error:
         raise FileRefused(f"{path}: {error}") from error
-    except NewerFormat as error:  # Not even its checksums can be verified.
+    # The format is so new that this version cannot even verify the checksums.
+    except NewerFormat as error:
         raise FileRefused(f"{path}: {error}. {USE_NEWER}") from error
     try:
         schema = _schema_of(file)
@@ -199,7 +203,7 @@ def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
 def _schema_of(file: ReadFile) -> int | None:
     """Return the schema in a file's headers; None if their format is newer.
 
-    Raises ValueError if it is no snapshot of a catalog.
+    Raises ValueError if the file is not a snapshot of a catalog.
     """
     machine = _HeaderReader()
     ledger = Ledger(machine, sys.maxsize)
@@ -239,11 +243,12 @@ def receive(
 ) -> tuple[Path, Summary]:
     """Write a snapshot file beside ``path``, verify it, and let ``settle`` name it.
 
-    After ArchiveRefused, or an error of ``pieces``, no file is left.
+    If this raises ArchiveRefused, or iterating ``pieces`` fails, no file is left
+    behind.
     """
     with refusing(path):
         if path.exists() and not path.is_file():
-            # As root this would replace /dev/null by a file.
+            # Without this check, root could replace /dev/null with a regular file.
             raise ArchiveRefused(f"{path} exists, and is not a regular file")
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.part")
         writer = SyncedWriter(DirectoryFiles(path.parent), temporary.name)

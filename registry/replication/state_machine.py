@@ -1,6 +1,7 @@
 """The cluster's state machine: the catalog, the locks and the keys.
 
-A command goes to one of the three by its type. A snapshot has them in this order.
+A command's type decides which of the three applies it. A snapshot stores the catalog
+first, then the locks, then the keys.
 """
 
 import sys
@@ -24,14 +25,18 @@ from registry.state.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
-    """True for a key command, once every member's version supports keys."""
+    """True for a key-value command, once the agreed schema supports keys."""
     return agreed_schema >= SchemaOf.keys and command.startswith(
         TYPE_PREFIX, TYPE_OFFSET
     )
 
 
 class ReplicatedCatalog(CatalogMachine):
-    """Adds locks and keys, and translates the error that must stop the replica."""
+    """Extends the catalog's state machine with locks and keys.
+
+    It also translates the catalog's error for an unknown command, which must stop the
+    replica.
+    """
 
     def __init__(
         self, limits: Limits = LIMITS, key_limits: KeyLimits = KEY_LIMITS
@@ -39,7 +44,8 @@ class ReplicatedCatalog(CatalogMachine):
         super().__init__(limits)
         self.keys = KeysMachine(key_limits, lambda: self.catalog.rules)
         self.locks = LocksMachine(self.catalog, lambda: self._state)
-        # How many keys the last restored snapshot lacked. Only a backup can lack any.
+        # How many keys were left out of the last restored snapshot. Only backups can
+        # leave keys out.
         self.keys_left_out = 0
         # Called before a snapshot is restored, to free memory in steps.
         self.make_room: Callable[[], Iterable[None]] = tuple
@@ -78,10 +84,11 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks.applied()
 
     def agreed(self, schema: int) -> None:
-        """Delay the locks of a restored cluster, once its schema supports locks.
+        """Start a restored cluster's lock delay, once its schema supports locks.
 
-        The backup's schema could not store that delay. But the former cluster may have
-        been upgraded after the backup, and may have granted locks.
+        A restored cluster must wait before it grants locks, but the backup's schema was
+        too old to store that delay. The delay is still needed, because the former
+        cluster may have been upgraded after the backup, and may have granted locks.
         """
         super().agreed(schema)
         index, was_used = self.catalog.index, self.locks.store.was_used
@@ -96,11 +103,11 @@ class ReplicatedCatalog(CatalogMachine):
         )
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Replace all states. They are swapped in together, at the last step.
+        """Replace the catalog, keys and locks. All three are swapped in the last step.
 
-        If the memory cannot hold both, the old state is discarded first, and the rest
-        is restored in one long step. That blocks the event loop, so no reader sees the
-        gap.
+        If memory cannot hold both the old and the new state, the old state is discarded
+        first, and the rest of the snapshot is restored in one long step. That step
+        blocks the event loop, so no reader sees the empty state.
         """
         yield from self.make_room()
         of_catalog = catalog_snapshot.Reader(self._state.limits)
@@ -136,8 +143,8 @@ class ReplicatedCatalog(CatalogMachine):
         try:
             for _ in chain(self.make_room(), steps):
                 pass
-        # Not an OSError, or the caller would serve reads from the discarded state and
-        # retry.
+        # Do not let an OSError escape: the caller would retry, and meanwhile serve
+        # reads from the discarded state.
         except OSError as error:
             raise ValueError(f"the snapshot could not be read: {error}") from error
 
@@ -149,8 +156,8 @@ class ReplicatedCatalog(CatalogMachine):
     def begin_cluster_at(self, index: int, saved_ms: int = 0) -> None:
         """Start a restored cluster at this index. All locks end.
 
-        Every key counts as changed, too, so a check-and-set with a position from the
-        former cluster fails.
+        Every key is marked as modified, so that a check-and-set with a position from
+        the former cluster fails.
         """
         super().begin_cluster_at(index, saved_ms)
         if self.catalog.rules.keys:

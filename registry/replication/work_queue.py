@@ -16,15 +16,16 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextlib import suppress
 from math import inf
 
-# A timer may fire a rounding error too early, and must not be set again at once.
+# The minimum timeout. A timer can fire a rounding error too early, and waiting for the
+# tiny remainder would spin.
 SHORTEST_WAIT_S = 0.001
 
 
 class WorkQueue[K: Hashable, V]:
-    """Keeps the newest value per key. Without ``capacity``, only keys bound it."""
+    """Keeps the newest value per key. It is unbounded unless given a ``capacity``."""
 
     def __init__(self, *, capacity: int | None = None) -> None:
-        """Beyond ``capacity``, the work that has waited longest is dropped."""
+        """``capacity`` limits the waiting keys. Beyond it, the oldest is dropped."""
         self._capacity = capacity
         self._waiting: OrderedDict[K, V] = OrderedDict()
         self._in_flight: set[K] = set()
@@ -88,7 +89,8 @@ class WorkQueue[K: Hashable, V]:
     ) -> None:
         """Handle up to ``size`` values together, until cancelled.
 
-        After the first value, others have ``gather_s`` to join it.
+        After the first value arrives, the queue waits ``gather_s`` seconds for more
+        values to join the batch.
         """
         room = asyncio.Semaphore(in_flight)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from registry.errors import NoLeader, NotReplicated, Overloaded
 from registry.ports import Clock
 
-# The default limit on registrations in flight, which fill two log entries.
+# The default limit on registrations in flight. This many fill two log entries.
 MAX_UNDER_WAY = 256
 # The default limit on registrations that wait in the queue.
 MAX_WAITING = 16_384
@@ -34,7 +34,7 @@ class WriteQueue:
         max_waiting: int = MAX_WAITING,
         unit: str = "registrations",
     ) -> None:
-        """``unit`` is what the places count, for the text of a refusal."""
+        """``unit`` names what is queued, such as "registrations", in error messages."""
         self.max_under_way = max_under_way
         self._unit = unit
         self._clock = clock
@@ -48,7 +48,8 @@ class WriteQueue:
     async def enter(self, deadline_s: float, count: int = 1) -> None:
         """Wait for ``count`` places. ``count`` must not exceed ``max_under_way``.
 
-        Raises Overloaded, or NoLeader if that is the reason.
+        If the queue is full or the deadline passes, this raises Overloaded, or NoLeader
+        if the cluster has no leader.
         """
         if count <= self._free and not self._turns:
             self._free -= count
