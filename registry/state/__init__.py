@@ -1,1 +1,1 @@
-"""The three state machines on the replicated log: catalog, keys and locks. Pure."""
+"""The three state machines on the replicated log: catalog, keys and locks. No I/O."""

@@ -1,1 +1,1 @@
-"""The replicated catalog: commands in, outcomes out, views for readers. Pure."""
+"""The replicated catalog: it applies commands, and offers read-only views. No I/O."""

@@ -1,4 +1,4 @@
-"""When the latest backups were saved. Pure; schema 15."""
+"""Stores the times at which the latest backups were saved (since schema 15)."""
 
 from collections import deque
 from collections.abc import Callable, Iterator

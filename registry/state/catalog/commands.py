@@ -1,10 +1,12 @@
-"""The commands that change the catalog, as they stand in the log.
+"""The commands that change the catalog, as they are stored in the Raft log.
 
-Each command is a msgpack map with its ``type`` and the ``schema`` that it needs. An
-older version would not see a new field, so a command that uses one must need a newer
-schema: see ``SchemaOf`` and ``needing``. The exception is a field that the handler
-ignores until its schema is agreed. Wall times are for people. They only decide
-how many instances count as lost; see ``setbacks``.
+Each command is a msgpack map that includes its ``type`` and the ``schema`` that it
+needs. An older version would silently ignore a new field. Therefore a command that uses
+a new field must declare a newer schema; see ``SchemaOf`` and ``needing``. The exception
+is a field that the handler ignores until the cluster has agreed on the field's schema.
+
+The wall-clock times in commands (``at_ms``) are for display. Their only effect on
+behavior is on how many instances count as lost; see ``setbacks``.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -44,11 +46,12 @@ Key = tuple[ServiceName, str, int]
 # other registrations have the same address. This is the key of such an instance:
 # service name, host, port and registration id.
 SeparateKey = tuple[ServiceName, str, int, ServiceId]
-# The key of any instance. Ordinary registrations at one address share one instance,
-# whose key is that address (``Key``). For both kinds, ``key[:3]`` is the address.
+# The key of any instance. Registrations without ``is_separate`` share one instance per
+# address, whose key is a ``Key``. For both kinds of key, ``key[:3]`` is the address.
 InstanceKey = Key | SeparateKey
 # A sync's fencing token. The first number is the sync's term, which changes when
-# another process takes over the sync. The second numbers the requests of that process.
+# another process takes over the sync. The second is the sequence number of that
+# process's request.
 Fence = tuple[int, int]
 # Identifies one caller of one service: the called service, how the caller is identified
 # (such as "token" or "address"), and the caller's name; see ``callers``.
@@ -93,8 +96,9 @@ class Register(
     # and -1 accepts any generation. A proposer sets it when it has read the
     # registration and changes only a part of it.
     expected: int = -1
-    # Schema 10, for a sync's copy: the fencing token, by which the catalog refuses late
-    # commands and those of a process that no longer holds the sync.
+    # Schema 10, for a copy that a sync registers: the sync's fencing token. With it,
+    # the catalog refuses commands that arrive late, or that come from a process that no
+    # longer holds the sync.
     fence: Fence = (0, 0)
     # The other services that the client's token may register, as names or as prefixes
     # with `*`. None means all services. The list has only those services whose names
@@ -105,14 +109,14 @@ class Register(
     # registration is blocked from a name, it then stays blocked, even if this command's
     # token has more permissions. Blocks exist since schema 12.
     keeps_bars: bool = False
-    # Each limit that all clients share has a small reserve on top, for clients that use
-    # little of the limit. If True, this command may use that reserve. Ignored before
-    # schema 14.
+    # Each cluster-wide limit has a small extra reserve, which is for clients that have
+    # used little of the limit. If True, this command may use that reserve. Ignored
+    # before schema 14.
     uses_reserve: bool = False
-    # The uid of the pod that has shown that ``host`` is its own address: its token
-    # names it, and its request came from there. The command then ends the registrations
-    # of other pods' services at this host and port, like ``exclusive``. Ignored before
-    # schema 15.
+    # The uid of the Kubernetes pod that has proved that ``host`` is its own address:
+    # the token names the pod, and the request came from that address. If set, the
+    # command ends the registrations that other pods have at this host and port, like
+    # ``exclusive``. Ignored before schema 15.
     pod: str = ""
 
 
@@ -121,20 +125,20 @@ class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True)
 
     service_id: ServiceId
     at_ms: int
-    # Schema 5: the registration must still belong to this service, for which the
-    # permission was checked. Empty means any service.
+    # Schema 5: the service for which the client's permission was checked. The command
+    # is refused if the registration now belongs to another service. Empty accepts any.
     name: ServiceName = ServiceName("")
     # Ignored before schema 11: how the program crashed. Empty for an orderly shutdown.
     crashed: str = ""
 
 
 class Renew(Command, frozen=True, gc=False, tag="renew", kw_only=True):
-    """Proof of life for several registrations at once; each has its own outcome."""
+    """Renew the leases of several registrations. Each gets its own outcome."""
 
     service_ids: tuple[ServiceId, ...]
     at_ms: int
-    # Schema 2: the proof of life is a passing check. Such a renewal does not revive an
-    # expired registration; the check's SetStatus does that.
+    # Schema 2: True if a passing check, not a heartbeat, renews the leases. Such a
+    # renewal does not revive an expired registration; the check's SetStatus does that.
     by_check: bool = False
 
 
@@ -146,8 +150,8 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     status: Status
     cause: str
     at_ms: int
-    # Schema 2: the status comes from the leader's health monitor, which checks only the
-    # instance's newest registration. ``healthy`` is then a proof of life, and revives
+    # Schema 2: True if the status comes from the leader's health monitor, which checks
+    # only the instance's newest registration. The status ``healthy`` then also revives
     # an expired lease.
     by_check: bool = False
     # Schema 2: the service itself reports the status. Its cause replaces the cause from
@@ -159,18 +163,19 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
     # start of its response body. These replace the stored bodies.
     bodies: tuple[tuple[str, str], ...] = ()
-    # Ignored before schema 15. With a failed check: the wall time of the last probe
-    # that passed, or 0. The instance may have died, and been replaced, since then.
+    # With a failed check: the wall time of the last probe that passed, or 0. The
+    # instance may have died at any time after that, and a replacement may already have
+    # started. Ignored before schema 15.
     alive_ms: int = 0
 
 
 class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
-    """The service reports the result of a named check. That is a proof of life, too."""
+    """Store a named check's result that the service reported, and renew the lease."""
 
     schema: int = SchemaOf.named_checks
     service_id: ServiceId
-    # The registration must still belong to this service, for which the permission was
-    # checked. Empty means any service.
+    # The service for which the client's permission was checked. The command is refused
+    # if the registration now belongs to another service. Empty accepts any.
     name: ServiceName = ServiceName("")
     finding: CheckFinding
     at_ms: int
@@ -217,13 +222,13 @@ class SetMaintenance(
 
 
 class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One lease that ran out, as the leader saw it."""
+    """One lease that the leader has found to be expired."""
 
     service_id: ServiceId
     generation: int
     # The log position at which the lease last changed, as far as the leader knew when
-    # it found the lease expired. If the lease has changed since, as by a heartbeat, the
-    # expiry is refused.
+    # it found the lease expired. If the lease has changed since then, for example by a
+    # heartbeat, the expiry is refused.
     renewed_at: int
     # How many seconds passed without a heartbeat or a passing check. The stored cause
     # quotes this number.
@@ -239,12 +244,15 @@ class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
 
 
 class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A check of an instance's newest registration that fails on the leader."""
+    """A check that fails on the leader, and that other replicas should probe too.
+
+    The check belongs to the instance's newest registration.
+    """
 
     service_id: ServiceId
     generation: int
-    # None asks about all checks of the instance together. Version 0.2.0 supports only
-    # that form.
+    # The check to probe. None means all checks of the instance together, which is the
+    # only form that version 0.2.0 supports.
     check_id: str | None = None
 
 
@@ -273,7 +281,7 @@ class ProbeOpinion(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
-    """A replica's answer to a Suspect. Changes nothing."""
+    """A replica's probe results for a ``Suspect``. The catalog does not change."""
 
     schema: int = SchemaOf.own_checks
     items: tuple[ProbeOpinion, ...]
@@ -309,8 +317,8 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     keys: tuple[Key, ...]
     cause: str
     at_ms: int
-    # If a drain's time limit has run out: the log position of that Drain command, so
-    # that a newer drain is not ended. 0 ends any drain.
+    # Set when a drain ends because of its time limit: the log position of that Drain
+    # command, so that a newer drain is not ended by mistake. 0 ends any drain.
     drained_at: int = 0
     # Undrain also ends the maintenance of all instances at the address. If this id is
     # set, it ends only the maintenance of the instance with this registration. Ignored
@@ -345,12 +353,11 @@ class Past(StrEnum):
 
 
 class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
-    """Remove some of the oldest records of one kind, as memory is short."""
+    """Remove some of the oldest records of one kind, to free memory."""
 
     schema: int = SchemaOf.trimming
     records: Past
-    # The number of records that stay in any case. This makes a repeated command
-    # harmless.
+    # The minimum number of records to keep. This makes a repeated command harmless.
     keep: int
     at_ms: int
 
@@ -364,13 +371,15 @@ class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
     connect_errors: int = 0
     # The calls among ``ok`` that were slower than the policy's ``slow_ms``.
     slow: int = 0
-    # Picks that were not reported in time. They say nothing about the instance.
+    # Tracked picks whose result was not reported in time. They count as neither
+    # successes nor failures.
     expired: int = 0
     # Failures of any kind since the last success.
     trailing: int = 0
     # Failures to connect since the last call that connected.
     trailing_connect: int = 0
-    # True if the successes are some seconds old. Version 0.6.0 ignores this field.
+    # True if the caller reported the successes late, so they are several seconds old.
+    # Version 0.6.0 ignores this field.
     are_old: bool = False
 
 
@@ -395,7 +404,10 @@ class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
-    """The call outcomes that one replica saw. Input for breakers; changes nothing."""
+    """Call outcomes that one replica has received, as input for circuit breakers.
+
+    The catalog does not change.
+    """
 
     schema: int = SchemaOf.breakers_and_policies
     replica: str
@@ -408,9 +420,9 @@ class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True
     """A transition of an instance's breaker.
 
     ``generation`` is the log position of the instance's newest registration, and
-    ``epoch`` that of the breaker's last transition (0 if none). The command is refused
-    as stale if either has changed. Opening is refused if the policy's
-    ``max_ejection_pct`` or ``min_healthy`` would be broken.
+    ``epoch`` is the log position of the breaker's last transition (0 if none). The
+    command is refused as stale if either has changed. Opening the breaker is refused if
+    that would violate the policy's ``max_ejection_pct`` or ``min_healthy``.
     """
 
     schema: int = SchemaOf.breakers_and_policies
@@ -431,7 +443,7 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
 
     schema: int = SchemaOf.breakers_and_policies
     name: ServiceName
-    # None: back to the defaults.
+    # None removes the policy, so that the defaults apply again.
     policy: Policy | None
     # The position of the policy that this command must replace. 0 means that there must
     # be no policy, and -1 accepts any.
@@ -468,9 +480,10 @@ class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=Tr
 
 
 class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
-    """The leader has stored all events up to a position in a durable log.
+    """Confirm that the leader has shipped all events up to a position to its log.
 
-    The first one, with 0, begins log shipping: from then on the catalog keeps events.
+    The first such command has ``upto=0`` and turns log shipping on. From then on, the
+    catalog keeps each event until it is confirmed as stored durably.
     """
 
     schema: int = SchemaOf.shipped_events
@@ -502,8 +515,9 @@ class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     """Turn each registration into an instance of its own. Each item gets an outcome.
 
-    If several registrations share an instance, the newest must be the last item. Only
-    its checks have run, so only it inherits the instance's status.
+    If several registrations share an instance, the newest registration must be the last
+    item. Only the newest registration's checks have run, so only that registration
+    inherits the instance's status.
     """
 
     schema: int = SchemaOf.separate_instances
@@ -529,7 +543,7 @@ class Unrenewed(
 
 
 class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """The report of a sync's process about itself and its source."""
+    """What a sync process reports about itself and its source."""
 
     # The kind of source. An empty kind marks a placeholder: an administrator has
     # removed ``client`` from this sync, and that client may not use the sync's name for
@@ -537,13 +551,14 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     kind: str
     # The name of the process.
     holder: str
-    # How long the copies outlive this report. With 0, they never expire.
+    # How long the sync's copies live after this report, unless another report renews
+    # them. With 0, they never expire.
     ttl_seconds: float
     # The name of the process's token.
     client: str = ""
     # Identifies the source, to tell different sources apart. Empty if unknown.
     identity: str = ""
-    # Why the source cannot be read, and for how long that has been so.
+    # Why the source cannot be read, and for how long it has been unreadable.
     source_error: str = ""
     source_age_s: float = 0.0
     # The first few problems, and the total number of problems.
@@ -562,16 +577,18 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # Schema 12. The catalog sets this when the sync expires, if the sync had no copies
     # left, or only drained ones.
     ended_empty: bool = False
-    # With ``is_partial``: the part that cannot be read has no copies.
+    # Only with ``is_partial``: True if the sync has no copies from the unreadable part
+    # of the source.
     is_part_empty: bool = False
-    # With ``ended_empty``: the address and the machine of one of those copies, if any.
+    # Only with ``ended_empty``: the address and the machine of one of the drained
+    # copies that the sync still had. Empty if it had none.
     ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
     # The fields below are used only by links. ``failover`` lists the services that may
     # fail over to the link's datacenter, as names or as prefixes with `*`. If several
     # links qualify, the one with the lowest ``order`` is preferred.
     failover: tuple[str, ...] = ()
     order: int = 0
-    # The name that the source has for its own datacenter; empty: not known.
+    # The name that the source cluster uses for its own datacenter; empty if unknown.
     source_name: str = ""
 
 
@@ -603,13 +620,17 @@ class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
 
 
 class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
-    """End a sync and some of its copies; the proposer repeats it for the others."""
+    """End a sync, and remove a batch of its copies.
+
+    The proposer repeats the command until no copies are left.
+    """
 
     schema: int = SchemaOf.syncs
     name: str
     # The position of the sync's last report. A newer report voids the command.
     expected: int
-    # False if the sync's lease ran out. Its record then stays, to show the expiry.
+    # False if the sync's lease ran out. The sync's record is then kept, so that
+    # operators can see that it expired.
     removes_record: bool
     at_ms: int
     # Schema 12: if True, the sync itself does not end. The command ends only copies of
@@ -637,7 +658,7 @@ class ReleaseName(Command, frozen=True, gc=False, tag="release_name", kw_only=Tr
 
     schema: int = SchemaOf.sync_parts
     name: str
-    # Empty: end all reservations of the sync.
+    # The reserved name. If empty, all reservations of the sync end.
     service: ServiceName
     to: str = ""
     at_ms: int
@@ -654,7 +675,8 @@ class Dependency(
     ways: tuple[str, ...]
     seen_ms: int
     # The replica that has marked this caller as continuously active ("steady"), or "".
-    # That replica confirms all its steady callers with one timestamp.
+    # That replica updates one shared timestamp for all its steady callers, instead of
+    # rewriting each record.
     steady_at: str = ""
     # True if no service had the requested name when this record was written.
     is_unknown: bool = False
@@ -663,7 +685,10 @@ class Dependency(
 
 
 class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=True):
-    """The lookups that one replica has answered; see ``callers``."""
+    """Record which callers have looked up which services at one replica.
+
+    See ``callers``.
+    """
 
     schema: int = SchemaOf.outages
     replica: str
@@ -727,8 +752,8 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
     """Expire the records whose retention period of ``term_seconds`` has run out.
 
-    Those are the records with that retention that were written before log position
-    ``before``. See ``expiring``.
+    A record expires if it has that retention period and was written before the log
+    position ``before``. See ``expiring``.
     """
 
     schema: int = SchemaOf.service_states
@@ -738,7 +763,7 @@ class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
 
 
 class CallCounts(msgspec.Struct, gc=False, array_like=True):
-    """The reported calls of one dependency, within ``span_ms``."""
+    """The calls from one caller to one service that were reported in ``span_ms``."""
 
     key: DependencyKey
     span_ms: int = 0
@@ -757,19 +782,22 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
-    # Version 0.6.0 ignores the other fields. Only ``results`` is set before schema 15.
-    # ``overdue`` calls have not ended, so they are not among ``calls``. ``waiting``
-    # counts them again every few seconds.
+    # ``overdue`` counts calls that became overdue but have not ended, so they are not
+    # included in ``calls``. ``waiting`` counts each such call again every few seconds
+    # while it still waits. Version 0.6.0 ignores these and all later fields. Before
+    # schema 15, only ``results`` among them is set.
     overdue: int = 0
     waiting: int = 0
-    # The longest wait of a call that has ended, if it took several seconds.
+    # The duration of the longest finished call, if it took several seconds.
     longest_ms: int = 0
     # The errors by their status, or by another result such as "timeout".
     results: dict[str, int] = {}
-    # Tells apart the unnamed callers that share a token; 0: the rest of them.
+    # Tells apart unnamed callers that share a token. It is the hash of one caller's
+    # address, or 0 for the combined counts of all other callers with that token.
     source: int = 0
-    # How long before ``span_ms`` the calls began, on average, as callers had deferred
-    # them. At least 1 if callers may defer the next ones.
+    # Callers may delay their reports of successes. This is the average delay: how long
+    # before the start of ``span_ms`` the calls began. It is at least 1 while callers
+    # are allowed to delay their next reports.
     deferred_ms: int = 0
 
 
@@ -799,7 +827,7 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
 
 
 class TryCounts(msgspec.Struct, gc=False, array_like=True):
-    """Counts of the first tries of calls; see ``routing.traffic.first_tries``."""
+    """Counts of the first attempts of calls; see ``routing.traffic.first_tries``."""
 
     calls: int = 0
     errors: int = 0
@@ -811,7 +839,7 @@ class TryCounts(msgspec.Struct, gc=False, array_like=True):
 
 
 class VersionTries(msgspec.Struct, gc=False, array_like=True):
-    """The first tries of one version."""
+    """Counts of the first attempts of calls to one version of a service."""
 
     version: str
     total: TryCounts
@@ -831,8 +859,8 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # When the current step of the service's canary release began, as of the first of
-    # these calls. 0 if there was no release.
+    # The start time of the canary release's step that was current at the first of these
+    # calls. 0 if the service had no release.
     step_ms: int
     versions: tuple[VersionCounts, ...]
     # How long these counts have waited for room in the log.
@@ -840,14 +868,14 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     # The counts of the calls' first tries, by version. Empty if there are no versions
     # to compare. Version 0.4.0 neither writes nor reads this field.
     first_tries: tuple[VersionTries, ...] = ()
-    # As in ``CallCounts``.
+    # The average time by which callers delayed their reports; see ``CallCounts``.
     deferred_ms: int = 0
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
     """The reported calls of one service within ``span_ms``, by instance.
 
-    Few of these counts are ever read, so ``rows`` stays encoded.
+    Most of these counts are never read, so ``rows`` is decoded only on demand.
     """
 
     service: ServiceName
@@ -869,7 +897,7 @@ class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=
 
 
 class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
-    """Replace all stored tokens of a name. An empty ``tokens`` removes the name."""
+    """Replace all tokens stored under a name. Empty ``tokens`` removes the name."""
 
     schema: int = SchemaOf.tokens
     name: str
@@ -880,7 +908,10 @@ class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
 
 
 class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only=True):
-    """A replica has accepted these tokens, from the cluster or from its own file."""
+    """Record that clients have used these tokens at a replica.
+
+    The tokens may be stored in the cluster, or in that replica's own token file.
+    """
 
     schema: int = SchemaOf.tokens
     ids: tuple[str, ...]
@@ -956,7 +987,7 @@ class UnknownCommandError(Exception):
 
 
 class _Header(msgspec.Struct, frozen=True, gc=False):
-    """What every command has, whatever its version."""
+    """The fields that every command has, in every version."""
 
     type: str
     schema: int
@@ -996,9 +1027,9 @@ def _demand_known(
 ) -> None:
     """Raise UnknownCommandError if an undecodable command is from a newer version.
 
-    Such a command stops this replica. A malformed command is only refused, by every
-    version that knows its schema. Stopping for it would let one bad proposal stop the
-    cluster for good.
+    Such a command stops this replica. A command that is merely malformed does not:
+    every version that knows its schema refuses it and continues. Otherwise one bad
+    proposal could stop the whole cluster permanently.
     """
     try:
         header = _header_decoder.decode(command)

@@ -1,14 +1,17 @@
-"""The events of the catalog that the leader writes to its log output. Pure.
+"""The catalog's events, which the leader writes to its log output.
 
-    a command is applied -> fresh    the leader logs them at once
-                         -> entries  kept until a leader has stored them (Shipped)
+When a command is applied, its events go into two lists:
 
-Every replica has the same list. So if a leader dies before its log is stored, the next
-leader logs the rest. Nothing is kept before the first Shipped, because then no leader
-ships its log. If there are too many, the oldest are dropped and counted.
+    fresh     the leader logs these events at once
+    entries   kept until a leader confirms with ``Shipped`` that it has stored them
 
-An event is identified by its position and its number among those of the same command.
-Every leader makes the same event id from them.
+Every replica has the same ``entries``. If a leader dies before its log output is
+stored, the next leader logs the unconfirmed events. Until the first ``Shipped``
+command, log shipping is off and ``entries`` stays empty. If ``entries`` is full, the
+oldest events are dropped, and counted as lost.
+
+An event is identified by its command's log position and its number among that command's
+events. Every leader derives the same event id from these two values.
 """
 
 from collections import deque
@@ -64,8 +67,8 @@ class EventLog(Store):
         self.max_events = max_events
         # Position up to which a leader has stored all events.
         self.shipped = NEVER_SHIPPED
-        # How many events were dropped, as ``entries`` was full, since the leader last
-        # confirmed stored events with ``Shipped``.
+        # How many events were dropped because ``entries`` was full. Reset by each
+        # ``Shipped`` command.
         self.lost = 0
         self.entries: deque[CatalogEvent] = deque()
         # Events of the log entry that is being applied.

@@ -1,7 +1,8 @@
-"""A map of records that end some time after they were written. Pure; schema 12.
+"""A map of records that expire some time after they were written (since schema 12).
 
-The catalog has no clock. So the leader says with ``Lapse`` which positions are older
-than each term, and every replica ends the same records at the same entry.
+The catalog has no clock. Instead, the leader proposes ``Lapse`` commands, which say up
+to which log position each retention period has run out. Every replica therefore removes
+the same records at the same log entry.
 """
 
 from collections import OrderedDict
@@ -17,7 +18,8 @@ from registry.state.catalog.store import Section
 class Retention(IntEnum):
     """How long a record is kept, in seconds. ``Lapse`` commands store these values.
 
-    The seconds are lease time, which stops while the cluster cannot accept heartbeats.
+    The seconds are measured by the same clock as leases, which pauses while the cluster
+    cannot accept heartbeats.
     """
 
     # A record with this retention never expires.

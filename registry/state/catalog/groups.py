@@ -1,7 +1,8 @@
-"""A map of sets that is small in memory when most sets have one member. Pure.
+"""A map of sets that uses little memory when most sets have only one member.
 
-A set takes 216 bytes, and a tuple with one member 48. The records of the past have
-about 200,000 such groups when names keep changing.
+Small groups are stored as tuples: a set takes 216 bytes, and a tuple with one member
+takes 48. When service names keep changing, the catalog's historical records hold about
+200,000 such groups.
 """
 
 # A group that grows beyond this becomes a set, so that a change takes constant time.

@@ -1,15 +1,15 @@
-"""What each command does to the catalog: one function for each command. Pure.
+"""The command handlers: one function for each command that changes the catalog.
 
 A handler sees only the command, its log position and the state, so every replica gets
-the same result (I1). A refusal is an outcome and leaves the state untouched (I2), so
-every handler decides before it changes anything. The wall times in commands end no
-lease.
+the same result (invariant I1). A refused command returns an outcome code and must leave
+the state untouched (I2), so every handler makes all its checks before it changes
+anything. The wall-clock times in commands never decide whether a lease expires.
 
-``Suspect``, ``Opinion``, ``Outcomes``, ``NoteTraffic`` and ``NoteVersions`` change
-nothing: the machine passes them to its listeners.
+``Suspect``, ``Opinion``, ``Outcomes``, ``NoteTraffic`` and ``NoteVersions`` have no
+handler: the state machine only passes them to its listeners.
 
-Only a link can change its copies of another datacenter's instances. All other commands
-treat these copies as unknown.
+The copies of another datacenter's instances can be changed only by their link. All
+other commands treat these copies as unknown.
 """
 
 from collections.abc import Iterator
@@ -113,8 +113,8 @@ def register(
     that restarts is no longer unhealthy.
 
     The instance keeps its status and cause in two cases: if it already has that status,
-    or if it would go from healthy back to starting. So a second process that starts at
-    a healthy address does not take the address off the list.
+    or if it would go from healthy back to starting. The second case prevents a new
+    process that starts at a healthy address from unlisting that address.
     """
     service_id = command.service_id
     known = state.leases.get(service_id)
@@ -174,7 +174,7 @@ def register(
         state.syncs.advance(copy.sync, command.fence)
         first = sync_handlers.first_status(state, command, slot)
         status, cause = first or (status, cause)
-    # An id is in one of the three maps at most: leases, gone, ended.
+    # An id may be in at most one of the three maps ``leases``, ``gone`` and ``ended``.
     if gone is not None:
         _take_back(state, service_id)
     elif known is None:
@@ -223,8 +223,8 @@ def _within_permissions(
 
     ``rights`` lists the other services that the token may register. All remaining
     services are protected in two ways. If one of them has a tombstone with the new
-    registration's id, the tombstone is kept under a free id. And the returned
-    registration is blocked from each name that one of them had first.
+    registration's id, the tombstone is moved to an unused id. And the returned
+    registration is blocked from each name that a protected service had first.
     """
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
@@ -326,9 +326,9 @@ def _full_for(
     """
     limits = state.limits_for(uses_reserve)
     count = len(state.leases) + len(state.copies.waiting)
-    # Links may fill only a share of each limit, to leave room for our own services. An
-    # update of an existing copy is not held to that share, because its source may have
-    # found it unhealthy.
+    # Links may fill only a share of each limit, to leave room for local services. That
+    # share does not apply to an update of an existing copy, because the update may be
+    # needed to mark the copy as unhealthy.
     share = LINKS_SHARE if former is None and MARK in name else 1
     if former is None and count >= limits.registrations * share:
         return Code.TOO_MANY_REGISTRATIONS
@@ -365,8 +365,9 @@ def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bo
 def _shares_with_pods(claim: Lease | Gone, new: Registration) -> bool:
     """True if a pod comes back to the address from which it was evicted.
 
-    So it is alive, and several pods have that address, as with ``hostNetwork``. Its
-    registration then names no pod: it neither evicts other pods, nor do they evict it.
+    That shows that the pod is alive, and that several pods share the address, as with
+    ``hostNetwork``. The caller then clears the registration's ``pod``, so that it
+    neither evicts other pods nor is evicted by them.
     """
     old = claim.registration
     is_evicted = isinstance(claim, Gone) and kind_of(claim.cause) is CauseKind.REPLACED
@@ -384,12 +385,13 @@ def _clear_address(
 ) -> None:
     """End the registrations of other services at a new registration's address.
 
-    If both name their pod, the other one ends unless that is the same pod. Otherwise it
-    ends only with ``ends_all``, which needs the permission for all services.
+    If both the new and an existing registration name a pod, the existing registration
+    ends unless the pods are the same. Otherwise it ends only if ``ends_all`` is True,
+    which requires a token that may register all services.
 
-    At most ``limits.cleared`` registrations end, oldest first. The next new exclusive
-    registration ends more. Since schema 9, a heartbeat revives an ended registration:
-    the heartbeat shows that one process serves both services.
+    At most ``limits.cleared`` registrations end, oldest first. If more remain, the next
+    new exclusive registration ends those. Since schema 9, a heartbeat revives an ended
+    registration: the heartbeat shows that one process serves both services.
     """
     name, host, port = key_of(owner)
     address = (
@@ -507,7 +509,10 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
 
 
 def _goes_on_failing(slot: Slot, command: SetStatus) -> bool:
-    """True if a check only fails in another way, so that the failure keeps its time."""
+    """True if a failing check only has a new cause.
+
+    The failure keeps its start time.
+    """
     kinds = {kind_of(slot.cause), kind_of(command.cause)}
     return slot.status is command.status and kinds == {CauseKind.CHECK_FAILED}
 
@@ -845,7 +850,7 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
 def _stays_vacated(state: State, key: Key) -> bool:
     """True if failovers must go on avoiding an address that has lost its instance.
 
-    That is so while the address is drained, or while its service has no available
+    That is the case while the address is drained, or while its service has no available
     instance and may fail over.
     """
     name, service = key[0], state.services.get(key[0])
@@ -861,7 +866,7 @@ def _stays_vacated(state: State, key: Key) -> bool:
 
 
 def drain(state: State, position: int, command: Drain) -> Outcome:
-    """Drain each instance; a drain that is there already is replaced."""
+    """Drain each instance. An existing drain of the same address is replaced."""
     when = When(position, command.at_ms)
     record = DrainRecord(command.reason, command.at_ms, position, command.limit_seconds)
     most = state.limits_for(command.uses_reserve).drains
@@ -974,8 +979,8 @@ def _make_separate(
     """Turn a registration into an instance of its own. Its generation stays.
 
     Until now it may have shared an instance with other registrations. If that
-    instance's status may have come from one of those, the new instance does not inherit
-    the status. It starts as if its checks had never run.
+    instance's status may have come from another registration, the new instance does not
+    inherit the status. Instead, it starts as if its checks had never run.
     """
     former, keeps_status = lease.registration, _has_own_status(state, lease)
     service_id, slot = former.service_id, state.instances.slot_of(former)
@@ -1034,8 +1039,8 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     service's instances than its policy allows (R1). The outcome carries the breaker's
     new epoch, which is the log position of this command.
 
-    Refused, in this order: UNKNOWN_SERVICE_ID if there is no such instance,
-    STALE_GENERATION, EJECTION_LIMIT.
+    The refusals are checked in this order: UNKNOWN_SERVICE_ID if there is no such
+    instance, then STALE_GENERATION, then EJECTION_LIMIT.
     """
     key = _stored(state, command.key)
     slot = state.slots.get(key)
@@ -1071,8 +1076,8 @@ def _may_open(state: State, service: StoredService, key: Key) -> bool:
     """True if the policy allows one more instance to be ejected.
 
     Breakers that an operator forced open do not count as ejections. Instances that a
-    rollback has taken off the lists count as healthy, because they are listed again
-    when the other instances are ejected.
+    rollback has unlisted count as healthy, because they are listed again when the other
+    instances are ejected.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)

@@ -1,7 +1,7 @@
-"""Maps of the state that also keep an order or a count. Pure.
+"""Indexes of the catalog's state, and the store of circuit breakers.
 
-``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are rebuilt after a
-restore (I8). Snapshots hold ``BreakerRecords``.
+``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are not stored in
+snapshots, but rebuilt after a restore (invariant I8). ``BreakerRecords`` is stored.
 """
 
 from bisect import bisect_left, insort
@@ -29,11 +29,11 @@ from registry.support.names.remote_names import is_remote
 # token already has, it gets a substitute id, and this annotation holds the requested
 # id. The key is stored in the log, so it must never change.
 STANDS_FOR = "stands_for"
-# The key and value of an annotation on a machine's record. It says that the machine has
-# left. The leader removes such a record once it affects no instance.
+# The key and value of the annotation that marks a machine's record as having left the
+# cluster. The leader removes such a record once it affects no instance.
 LEFT = ("machine.left", "true")
-# The annotations that registrations can be found by. The field ``machine`` cannot serve
-# for that, as registrations from before schema 9 lack it.
+# The annotations that are indexed, for finding registrations. An index of the field
+# ``machine`` would not be enough, because registrations from before schema 9 lack it.
 INDEXED = ("consul.origin", "consul.node", "consul.id", LEFT[0])
 # A query for the services at an address or host examines at most this many instances.
 MAX_AT_AN_ADDRESS = 1_000
@@ -53,7 +53,6 @@ class SortedNames:
         self._all: tuple[ServiceName, ...] | None = ()
 
     def all(self) -> tuple[ServiceName, ...]:
-        """Return the names."""
         if self._all is None:
             self._all = tuple(self._sorted)
         return self._all
@@ -129,7 +128,7 @@ class Addresses:
         return (key for port in ports for key in self.at(host, port))
 
     def hosts(self) -> Collection[str]:
-        """Return every host in normalized form. The result follows later changes."""
+        """Return a live view of all hosts, in normalized form."""
         return self._hosts.keys()
 
     def services_on(self, host: str) -> set[ServiceName]:
@@ -143,7 +142,6 @@ class Addresses:
         return tuple(dict.fromkeys(key[0] for key in keys))
 
     def add_all(self, keys: Iterable[Key]) -> None:
-        """Add keys."""
         hosts = self._hosts
         for key in keys:
             _name, host, port = key
@@ -165,7 +163,6 @@ class Addresses:
                 self.shared[value, port] = None
 
     def remove(self, key: Key) -> None:
-        """Remove a key."""
         value, port = host_value(key[1]), key[2]
         ports = self._hosts[value]
         if isinstance(ports, dict):
@@ -294,13 +291,14 @@ class Annotated:
 
 
 class BreakerRecords(Store):
-    """The breakers of all instances, oldest first.
+    """The circuit breakers of all instances, oldest first.
 
-    A record begins with the breaker's first transition and stays as long as its
-    instance, even if the breaker is closed again or the service registers again: its
-    version number (epoch) is needed to refuse late messages about earlier states.
+    A record is created at the breaker's first transition, and lives as long as its
+    instance. It stays even if the breaker closes again or the service registers again,
+    because its version number (epoch) is needed to refuse late messages about earlier
+    states.
 
-    Invariant: ``by_state`` counts the records; no state has a count of 0.
+    Invariant: ``by_state`` counts the records in each state, and has no zero counts.
     """
 
     def __init__(self) -> None:
@@ -348,7 +346,7 @@ def recount(
 ) -> None:
     """Update a service's counts of ejected instances after one instance changed.
 
-    None stands for an instance that is not there.
+    ``before`` is None for a new instance, and ``after`` is None for a removed one.
     """
     for instance, change in ((before, -1), (after, 1)):
         if instance is None or instance.status is not Status.HEALTHY:

@@ -1,14 +1,16 @@
-"""Interning: equal values of different registrations are one object in memory. Pure.
+"""Interning: equal values in different registrations share one object in memory.
 
-A decoder makes new objects for each occurrence. With 100,000 registrations of a few
-hundred services, sharing them saves two thirds of the catalog's memory, and lookups are
-faster when equal strings are the same object.
+A decoder creates a new object for each occurrence of a value. With 100,000
+registrations of a few hundred services, sharing those objects saves two thirds of the
+catalog's memory. Lookups are also faster when equal strings are the same object.
 
 Names and tags nearly always repeat, so all of them are interned. Hosts and metadata may
-be different for each registration. They are compared with a bounded number of recent
-ones: the instances of a service tend to register together, and a table of all values
-would cost more than it saves where nothing repeats. A shared value is equal to the last
-bit, including types and the order of keys, so no replica can behave differently (I1).
+differ for each registration, so they go through a bounded cache of recent values. That
+works because the instances of a service tend to register together. A table of all
+values would cost more than it saves if few values repeat.
+
+A shared value is exactly equal to the original, including its types and the order of
+its keys. Sharing therefore cannot make replicas behave differently (invariant I1).
 """
 
 from collections.abc import Callable
@@ -32,9 +34,10 @@ from registry.state.catalog.records import Lease
 
 Metadata = dict[str, MetadataValue]
 
-# How many recent values of each kind are kept: at most about ten megabytes of each.
+# The size of each cache of recent values. A full cache takes up to about 10 MB.
 REMEMBERED = 4_096
-# Larger metadata, tags and checks are not shared, as they repeat less.
+# Metadata, tags and checks that are larger than this when encoded are not shared,
+# because large values rarely repeat.
 MAX_SHARED_BYTES = 512
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -44,7 +47,7 @@ _decode_check = msgspec.msgpack.Decoder(Check).decode
 
 @lru_cache(REMEMBERED)
 def shared_host(host: str) -> str:
-    """Return an equal string, which is shared."""
+    """Return a shared string object that is equal to ``host``."""
     return host
 
 
@@ -58,7 +61,7 @@ def shared_seconds(seconds: float) -> float:
 
 
 def shared_tags(tags: tuple[str, ...]) -> tuple[str, ...]:
-    """Return equal tags, which are shared."""
+    """Return an equal tuple of tags that shares memory with earlier ones."""
     if len(_encode(tags)) <= MAX_SHARED_BYTES:
         return _tags(tags)
     return tuple(map(intern, tags))
@@ -85,7 +88,7 @@ def _check(encoded: bytes) -> Check:
 
 
 def shared_metadata(metadata: Metadata) -> Metadata:
-    """Return equal metadata, which is shared: it must not be changed."""
+    """Return a shared dict that is equal to ``metadata``. Do not modify it."""
     encoded = _encode(metadata)
     return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else metadata
 
@@ -100,8 +103,8 @@ def _metadata(encoded: bytes) -> Metadata:
     return _decode(encoded)
 
 
-# How the fields of an InstanceDescription are shared. Other texts are interned, and
-# numbers are not shared.
+# The function that interns each field of an InstanceDescription. Other string fields
+# use ``intern``, and numbers are not shared.
 _SHARED_BY: dict[str, Callable[[Any], Any]] = {
     "name": intern,
     "host": shared_host,
@@ -131,7 +134,7 @@ def shared_description(instance: InstanceDescription) -> list[Any]:
 def share(registration: Registration) -> Registration:
     """Replace the values of a registration by shared ones; return the registration.
 
-    It is changed in place, so it must be new and not in use yet.
+    The registration is modified in place, so nothing else may be using it yet.
     """
     for _, name, shared in _SHARED_FIELDS:
         value = getattr(registration, name)

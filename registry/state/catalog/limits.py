@@ -1,12 +1,12 @@
 """All limits of the catalog: lengths, ranges and counts.
 
-The API refuses values that are too long or out of range before they are proposed, and
-the log trusts them. Only the log knows the order in which registrations arrive, so the
-state machine keeps the limits on the *number* of registrations, services and other
-records: see ``Limits``.
+The API refuses values that are too long or out of range before they are proposed, so
+the state machine does not check those again. But the limits on the *number* of
+registrations, services and other records depend on the order of commands in the log, so
+the state machine enforces them; see ``Limits``.
 
-A change of a number here changes what a replica answers to a command. So all replicas
-must be upgraded together, as for a new schema (I1).
+Changing a limit changes the outcome of some commands. All replicas must therefore
+switch to a new limit together, as they do for a new schema (invariant I1).
 
 Patterns are for ``re.fullmatch``. Lengths are in characters, unless the name says
 bytes.
@@ -28,9 +28,9 @@ SERVICE_ID_PATTERN = r"[A-Za-z0-9_][A-Za-z0-9._:~-]{0,127}"
 SERVICE_ID_RULE = f"must have 1 to {MAX_SERVICE_ID_LENGTH} {_IDENTIFIER}"
 
 MAX_HOST_LENGTH = 253
-# The characters of host names (with underscores, as Docker Compose uses them) and IP
-# addresses; none that could change the meaning of a URL. Which of these are valid hosts
-# is decided in `registry/http/reading/hosts.py`.
+# The characters of host names and IP addresses, including the underscore, which Docker
+# Compose uses. None of them can change the meaning of a URL. The full validation of
+# hosts is in `registry/http/reading/hosts.py`.
 HOST_PATTERN = r"[A-Za-z0-9._:%\[\]-]{1,253}"
 
 MIN_PORT = 1
@@ -42,43 +42,43 @@ MAX_HEALTH_ENDPOINT_LENGTH = 2_048
 # from tags.
 MAX_TAGS = 128
 MAX_TAG_LENGTH = 1_024
-# All tags together, as UTF-8 JSON.
+# The most bytes that a registration's tags may take together, as UTF-8 JSON.
 MAX_TAGS_BYTES = 16_384
 
 MAX_METADATA_KEYS = 64
 MAX_METADATA_KEY_LENGTH = 128
 MAX_METADATA_STRING_LENGTH = 1_024
-# All keys and values together, as UTF-8 JSON.
+# The most bytes that a registration's metadata may take, as UTF-8 JSON.
 MAX_METADATA_BYTES = 8_192
 MIN_METADATA_INTEGER = -(2**63)
 # The integer range of msgpack, from the smallest int64 to the largest uint64. Floats
 # are held to the same range, because JSON cannot tell a larger integer from a float.
 MAX_METADATA_INTEGER = 2**64 - 1
 
-# For each label, such as the zone and the version.
+# The maximum length of a label, such as the zone or the version.
 MAX_LABEL_LENGTH = 128
 
 MIN_WEIGHT = 0
 MAX_WEIGHT = 65_535
 
 MIN_TTL_SECONDS = 1.0
-# Thirty days. 0 is also allowed, and means permanent.
+# Thirty days. A TTL of 0 is also allowed, and means that the lease never expires.
 MAX_TTL_SECONDS = 2_592_000.0
 
 MAX_CAUSE_LENGTH = 256
 
-# The limit for two texts of a sync's copy: where the copy comes from, and why its
-# source reports it as unhealthy.
+# The maximum length of two texts in a sync's copy: where the copy comes from, and why
+# its source reports it as unhealthy.
 MAX_ORIGIN_LENGTH = 512
 
 MAX_CHECKS = 16
 MAX_CHECK_ID_LENGTH = 256
-# All named checks of a registration together, as they stand in the log.
+# The most bytes that a registration's named checks may take together in the log.
 MAX_CHECKS_BYTES = 16_384
 # Longer outputs of checks are truncated. Each named check counts this many bytes
 # towards MAX_BYTES.
 MAX_OUTPUT_LENGTH = 512
-# All annotations of a registration together, as they stand in the log.
+# The most bytes that a registration's annotations may take together in the log.
 MAX_ANNOTATIONS_BYTES = 8_192
 
 # How much of a failed check's response body is kept.
@@ -89,12 +89,13 @@ MAX_BODIES = 10_000
 MAX_REGISTRATIONS_PER_INSTANCE = 64
 MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000
-# All registrations together, as their commands in the log.
+# The limit on the total size of all registrations, measured as encoded commands.
 MAX_BYTES = 2 * 1024**3
 # A link may add a copy only while the catalog is below this share of its limits on
 # registrations, services and bytes.
 LINKS_SHARE = 0.5
-# Expired registrations, which a heartbeat can revive.
+# The most expired registrations (and their bytes) that are remembered so that a
+# heartbeat can revive them. Beyond that, the oldest are dropped.
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
 # How many ended registrations are remembered for `registry why`. They were
@@ -103,7 +104,8 @@ MAX_GONE_BYTES = 256 * 1024**2
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
 # A service keeps its claim on a name or tag ("I had it first") for a while after its
-# last registration with that name or tag has ended. These two limit such claims.
+# last registration with that name or tag has ended. These are the most such unused
+# claims in total, and the most on the tags of one service.
 MAX_LEFT_CLAIMS = 50_000
 MAX_LEFT_TAGS_OF_SERVICE = 256
 # How long expired registrations, ended registrations and unused claims on names are
@@ -119,8 +121,8 @@ MAX_CLEARED = 100
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_SYNCS = 5_000
-# How many of the syncs may be links. The second limit is for each list of service names
-# and prefixes in a link's settings, such as ``failover``.
+# The most syncs that may be links to other datacenters. MAX_LINK_PATTERNS limits each
+# list of service names and prefixes in a link's settings, such as ``failover``.
 MAX_LINKS = 64
 MAX_LINK_PATTERNS = 100
 MAX_LINK_ORDER = 1_000
@@ -136,7 +138,7 @@ MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
 # The most names and addresses that a copy may give for its machine.
 MAX_MACHINE_NAMES = 8
-# The names that all syncs together have reserved.
+# The most service names that all syncs together may reserve.
 MAX_RESERVED_NAMES = 50_000
 
 # The most outage records that are kept for each state: down, dismissed and idle.
@@ -156,21 +158,23 @@ MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
 
-# The most tokens that the cluster stores. The records of removed tokens have their own
-# limit of the same size. So do those of tokens that lost their access to keys.
+# The most tokens that the cluster stores. The same limit applies separately to the
+# records of removed tokens, and to the records of tokens that lost their access to
+# keys.
 MAX_TOKENS = 10_000
 MAX_TOKEN_BYTES = 16 * 1024**2
 
 MAX_DRAINS = 10_000
-# Addresses that failovers avoid although their instances have gone.
+# The most addresses of lost instances that are remembered, so that failovers can avoid
+# them.
 MAX_VACATED = 50_000
 MAX_POLICIES = 10_000
-# The former policies of all services together.
+# The most bytes of former policies that are kept, for all services together.
 MAX_PAST_POLICY_BYTES = 32 * 1024**2
 MAX_REASON_LENGTH = 200
 MAX_HISTORY = 100_000
 MAX_HISTORY_OF_SERVICE = 50
-# The services of other datacenters have a history of their own.
+# The most history entries that are kept for the services of other datacenters.
 MAX_REMOTE_HISTORY = 20_000
 # The most events that are kept until the leader has shipped them to a durable log.
 # While there is a leader, only the events of the last few seconds are waiting.
@@ -181,7 +185,7 @@ RESERVE_PCT = 10
 
 
 def with_reserve(limit: int, uses_reserve: bool = True) -> int:
-    """Return a shared limit, including the reserve for light users.
+    """Return a cluster-wide limit plus its reserve for clients that use little.
 
     >>> with_reserve(20_000), with_reserve(4), with_reserve(4, False)
     (22000, 5, 4)
@@ -193,8 +197,8 @@ def with_reserve(limit: int, uses_reserve: bool = True) -> int:
 class Limits:
     """The most registrations, services and other records that the catalog stores.
 
-    They are the same on every replica: the product uses ``LIMITS``. Tests use smaller
-    ones.
+    The limits must be the same on every replica. Production always uses ``LIMITS``, and
+    only tests use smaller limits.
     """
 
     registrations: int = MAX_REGISTRATIONS
@@ -238,8 +242,9 @@ LIMITS = Limits()
 
 @lru_cache(maxsize=8)
 def with_reserves(limits: Limits) -> Limits:
-    """Return the limits for a light user: each shared one is ``RESERVE_PCT`` higher.
+    """Return the limits with each cluster-wide one raised by ``RESERVE_PCT``.
 
-    So a client with few entries can still write when another has filled a limit.
+    They apply to clients that have few entries, so that such a client can still write
+    when another client has filled a limit.
     """
     return replace(limits, **{n: with_reserve(getattr(limits, n)) for n in _SHARED})

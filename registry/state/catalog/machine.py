@@ -1,10 +1,11 @@
-"""The catalog as the state machine of the Raft log. Same log, same state (I1).
+"""The catalog's Raft state machine. The same log always gives the same state (I1).
 
     bytes -> decoding -> handlers (what each command does) -> state -> views (readers)
           -> new_instances (most registrations, as a batch) --^
 
-The catalog belongs to the event loop. Nothing else may run between the first command
-of an entry and its ``applied``, because readers see changes at once.
+The catalog may only be used on the event loop. No other task may run between a log
+entry's first command and the call of ``applied``, because readers would see a
+half-applied entry.
 """
 
 from abc import ABC, abstractmethod
@@ -47,8 +48,8 @@ from registry.state.catalog.views import Catalog
 # After a restore, the old state is freed in steps: this many entries with each applied
 # log entry, which takes a fraction of a millisecond.
 _FREED_AT_ONCE = 500
-# How many replaced states may wait to be freed, if snapshots arrive faster than
-# entries.
+# The most replaced states that may wait to be freed in steps. They pile up if snapshots
+# arrive faster than log entries. Beyond this limit, the oldest is freed at once.
 _MAX_REPLACED = 2
 
 Handler = Callable[[State, int, Any], Outcome]
@@ -78,7 +79,7 @@ class Listener(ABC):
                              tokens_changed, applied
         after a snapshot     restored
 
-    1. These calls announce every change that a reader can see, except changes of:
+    1. These calls announce every change that a reader can see, except changes to
        the time of the last heartbeat, the response bodies of checks, the reports and
        reserved names of syncs, callers, outages, ``setbacks``, expectations, the last
        use of tokens, and the flags of the token store.
@@ -86,17 +87,18 @@ class Listener(ABC):
        ``CatalogMachine.listeners`` does not matter. In the calls "within an entry", it
        must not read the catalog either.
     3. The calls run on the event loop. A listener must not raise, and must not change
-       the catalog or the arguments. It makes a note, returns at once, and acts later.
+       the catalog or the arguments. It should only record the change and return, and do
+       any real work later.
 
     A subclass must implement ``restored``. All other methods are optional.
     """
 
     @abstractmethod
     def restored(self) -> None:
-        """A snapshot has replaced the catalog. No other call says what differs now."""
+        """A snapshot has replaced the catalog. The differences are not announced."""
 
     def policy_changed(self, name: ServiceName) -> None:
-        """The policy of this service was set or removed. It may have no instances."""
+        """This service's policy was set or removed. The service need not exist."""
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
@@ -114,8 +116,8 @@ class Listener(ABC):
 
         Keys may repeat. The list includes the instances of a service with a new policy,
         and those that were listed or delisted because their service entered or left
-        panic mode. It also has the keys of remote services and of stand-ins: see
-        ``failovers``.
+        panic mode. It also has the keys of remote services, and of remote instances
+        that are listed during a failover; see ``failovers``.
         """
         return
 
@@ -123,9 +125,9 @@ class Listener(ABC):
         """Like ``changed``, for a listener that tracks instances, not addresses.
 
         Besides the address keys, this call gets the keys of machine records and of
-        instances that are identified by their id (``SeparateKey``). So the listener
-        need not examine all instances at an address. A key may belong to an instance
-        that does not exist.
+        instances that are identified by their id (``SeparateKey``). That saves the
+        listener from examining all instances at an address. A key may belong to an
+        instance that does not exist.
         """
         return
 
@@ -161,7 +163,7 @@ class Listener(ABC):
         return
 
     def heard(self, position: int, command: Outcomes) -> None:
-        """A replica reported how calls went."""
+        """A replica has reported the outcomes of calls, for the circuit breakers."""
         return
 
     def counted(self, command: NoteTraffic) -> None:
@@ -216,7 +218,7 @@ class CatalogMachine:
 
     @property
     def events(self) -> EventLog:
-        """The events that may not be in a shipped log yet. Read-only."""
+        """The events not yet confirmed as shipped to a durable log. Read-only."""
         return self._state.events
 
     def log_registrations(self, *, is_on: bool) -> None:
@@ -404,13 +406,15 @@ class CatalogMachine:
         """Make this state the beginning of a new cluster.
 
         Every service counts as changed at ``index``. Clients of the former cluster may
-        have seen changes that are lost, so those that wait for a change must be
-        answered. ``saved_ms`` is the time of the backup, if the state comes from one.
+        have seen changes that the restore has lost, so their blocking queries must
+        return. ``saved_ms`` is the time of the backup, if the state comes from one.
         """
         state = self._state
         state.index = state.instances.removal_index = index
         state.tokens.begin_cluster_at(index << POSITION_BITS, saved_ms)
-        if saved_ms:  # A restored copy, as for staging, may never get a backup job.
+        # Forget the backup times, so that a restored copy of a cluster (for staging,
+        # say) is not expected to have a backup job.
+        if saved_ms:
             state.backups.saved_ms.clear()
         empty = [failover.empty for failover in state.failovers.entries.values()]
         for service in (*state.services.values(), *empty):

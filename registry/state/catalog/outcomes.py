@@ -1,7 +1,7 @@
-"""What the catalog answers to a command: a stable code, and what the proposer needs.
+"""The outcome of a command: a stable result code, and data for the proposer.
 
-Outcomes are part of the replicated history (their CRC is compared between replicas), so
-codes and their encoding never change meaning.
+Replicas compare a CRC of their outcomes to detect divergence. The meaning and the
+encoding of a code must therefore never change.
 """
 
 from collections.abc import Callable
@@ -37,9 +37,10 @@ class Code(IntEnum):
     TOO_MANY_POLICIES = 15
     # The registration has no reported check with this id.
     UNKNOWN_CHECK = 16
-    # The command for a copy is not from the process that holds its sync, or is late.
+    # The command for a sync's copy arrived late, or is not from the process that
+    # currently holds the sync.
     NOT_THE_HOLDER = 17
-    # The service has a registration of its own at the address of this copy.
+    # An instance has registered itself at the address of this sync's copy.
     SELF_REGISTERED = 18
     TOO_MANY_SYNCS = 19
     TOO_MANY_EXPECTATIONS = 20
@@ -47,7 +48,7 @@ class Code(IntEnum):
     # Codes 21 to 35 are those of `registry/state/keys/` and `registry/state/locks/`.
     UNKNOWN_KEY = 21
     KEY_EXISTS = 22
-    # The key was not last modified at the position that the client has named.
+    # Compare-and-set failed: the key's last modification is not the expected one.
     KEY_CHANGED = 23
     # Another session holds the key.
     KEY_LOCKED = 24
@@ -65,7 +66,7 @@ class Code(IntEnum):
     TOO_MANY_HELD_KEYS = 33
     # The key prefixes that a transaction names cover too many keys.
     TOO_MANY_TOUCHED = 34
-    # The service does not list the instance that wants to lead it.
+    # The instance that wants to become its service's leader is not listed.
     NOT_LISTED = 35
 
     # The tokens of this name have changed since the proposer read them.

@@ -1,8 +1,9 @@
-"""The records of the past, and how ``Trim`` ends them early. Pure; schema 14.
+"""Removes historical records early with ``Trim``, to free memory (since schema 14).
 
-Each kind drops the same record that it would drop at its limit. ``Forget`` cannot serve
-here: it ends all kinds by one age, so one client's churn would end the drains, outages
-and claims of all other clients.
+For each kind of record, ``Trim`` drops the same record that the store would drop at its
+limit. ``Forget`` cannot be used instead, because it applies one age limit to all kinds.
+One client's churn would then remove the drains, outages and name claims of all other
+clients.
 """
 
 from collections.abc import Callable, Sized
@@ -12,7 +13,7 @@ from registry.state.catalog.outcomes import Code, Outcome
 from registry.state.catalog.state import State
 from registry.state.catalog.stores import Stores
 
-# One Trim takes some milliseconds.
+# The most records that one Trim command removes. That takes a few milliseconds.
 TRIMMED_AT_ONCE = 500
 
 
@@ -24,7 +25,8 @@ def count_of(stores: Stores, kind: Past) -> int:
 def trim(state: State, _position: int, command: Trim) -> Outcome:
     """Drop the oldest records of one kind, a bounded number at a time.
 
-    The outcome has no count, as replicas may remember different ended registrations.
+    The outcome does not include the number of dropped records. It must be equal on all
+    replicas, but they may remember different ended registrations.
     """
     records, drop_oldest = _records(state, command.records)
     for _ in range(min(TRIMMED_AT_ONCE, len(records) - max(0, command.keep))):

@@ -1,4 +1,4 @@
-"""The records in the catalog's state. Pure.
+"""The records in the catalog's state.
 
 Only ``Crowd``, ``StoredService`` and ``Changes`` are mutable.
 """
@@ -34,14 +34,14 @@ class When(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def index(self) -> int:
-        """The log index of its entry."""
+        """The index of the log entry that contains the command."""
         return self.position >> POSITION_BITS
 
 
 class Lease(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A registration and its last proof of life.
+    """A registration, and when its lease was last renewed.
 
     Invariant: ``renewed_at`` >= the registration's generation.
     """
@@ -50,13 +50,15 @@ class Lease(
     # The log position at which the lease was last renewed, or expired. At first, this
     # is the position of the Register command.
     renewed_at: int
-    # Wall time of the last proof of life, for people. A renewal only moves it forward.
-    # A new Register sets it, which corrects a time from a clock that was ahead.
+    # The wall time of the last heartbeat or passing check, for display. A renewal only
+    # moves it forward. A new Register overwrites it, which corrects a time from a clock
+    # that was ahead.
     heartbeat_ms: int
-    # Size of its Register in the log, which counts towards the catalog's limit.
+    # The encoded size of the Register command. It counts towards the catalog's byte
+    # limit.
     size_bytes: int
-    # The lease ended, but the registration is kept as unhealthy: its check may pass
-    # again.
+    # True if the lease has expired, but the registration is kept as unhealthy because
+    # its check may pass again.
     expired: bool = False
 
 
@@ -166,16 +168,17 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     """
 
     name: ServiceName
-    # Log index of its last change. Renewals do not count.
+    # The log index of the service's last change. Lease renewals do not count.
     index: int
     # One instance for each address, oldest first.
     instances: tuple[Instance, ...]
     # The healthy ones among ``instances``, in the same order.
     healthy: tuple[Instance, ...]
     # The instances that are listed by default: the healthy ones that are not ejected.
-    # In panic mode, the healthy ones that an operator did not force open.
+    # If all healthy instances are ejected (panic mode), they are listed anyway, except
+    # those whose breaker an operator forced open.
     listed: tuple[Instance, ...]
-    # True if all healthy instances are ejected, and are listed all the same.
+    # True if all healthy instances are ejected, and are listed anyway.
     is_panic: bool = False
     # For each address that has several instances: all of those instances.
     crowds: Mapping[Key, tuple[Instance, ...]] = {}
@@ -193,11 +196,11 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
         )
 
     def preferring(self, matches: Callable[[Instance], bool]) -> ServiceView:
-        """Return a view in which instances that match represent their addresses.
+        """Return a view that shows a matching instance for each address, if possible.
 
-        If an address has several instances, the view shows the best one that matches,
-        if there is one. The view may still have instances that do not match, so the
-        reader must apply its filter to the result.
+        A view shows one instance per address. If an address has several, the new view
+        shows the best one for which ``matches`` is true. The view may still have
+        instances that do not match, so the reader must apply its filter to the result.
         """
         if not self.crowds:
             return self
@@ -237,8 +240,8 @@ def view_of(
     """Return the view of these instances. The flags are only hints for speed.
 
     The view lists the healthy instances that are not ejected. Breakers never empty a
-    list: if all healthy instances are ejected (panic mode), the view lists them all the
-    same, except those that an operator forced open.
+    list: if all healthy instances are ejected (panic mode), the view lists them anyway,
+    except those whose breaker an operator forced open.
     """
     healthy = instances
     if not are_healthy:
@@ -275,11 +278,11 @@ class StoredService(msgspec.Struct, gc=False):
 
     name: ServiceName
     index: int
-    # The representative of each address.
+    # Maps each address to the one instance that readers see for it.
     shown: dict[Key, Instance]
     # How many of ``shown`` are healthy.
     healthy: int = 0
-    # How many of the healthy instances have a breaker that keeps them off the list.
+    # How many of the healthy instances are not listed because their breaker is open.
     cut_off: int = 0
     # How many of ``cut_off`` were ejected automatically, not forced open by an
     # operator.
@@ -297,7 +300,7 @@ class StoredService(msgspec.Struct, gc=False):
 
     @property
     def lists_any(self) -> bool:
-        """True if the service lists an instance of its own, not counting stand-ins."""
+        """True if the service lists a local instance. Failovers do not count."""
         return self.healthy > self.cut_off or self.ejected > 0
 
     @property
@@ -338,10 +341,10 @@ class PolicyRecord(
     """A service's policy, and when it was set."""
 
     policy: Policy
-    # The position of the SetPolicy. The next SetPolicy may name it as the one to
-    # replace.
+    # The log position of the SetPolicy command. The next SetPolicy can pass it as
+    # ``expected``, for compare-and-set.
     position: int
-    # Wall time of the command, for people.
+    # The wall time of the command, for display.
     at_ms: int
 
     def as_change(self) -> PolicyChange:

@@ -1,11 +1,13 @@
-"""The table of features that need a schema. Pure.
+"""The table of features, each with the schema (version of the rules) that it needs.
 
-Replicas of two versions apply one log, and old logs are replayed. So a new rule begins
-at the entry that agrees on its schema, and the former rule stays for earlier entries.
-Code asks for a feature by its name, and never compares the agreed schema with a number:
+During an upgrade, replicas of two versions apply the same log, and old logs are
+replayed later. A new rule therefore takes effect only at the log entry at which the
+cluster agrees on its schema. The old rule stays in the code for earlier entries.
+
+Code asks for a feature by name, and never compares the agreed schema with a number:
 
     SchemaOf.keys       12, the schema that a command or a record needs
-    rules_of(11).keys   False
+    rules_of(11).keys   False, because the feature is off in schema 11
 """
 
 from functools import lru_cache
@@ -15,7 +17,7 @@ from typing import Any, overload
 class _Gate:
     """A feature that a replica may use only once the cluster has agreed on its schema.
 
-    It affects what the replica proposes, stores or responds.
+    It affects what the replica proposes, stores or sends in responses.
     """
 
     def __init__(self, schema: int, brings: str = "") -> None:
@@ -33,7 +35,7 @@ class _Gate:
 class _Rule(_Gate):
     """A feature that changes how the state machines apply commands.
 
-    The code for both on and off must stay for ever, because old logs are replayed.
+    The code for both on and off must stay forever, because old logs are replayed.
     """
 
 
@@ -53,16 +55,16 @@ class SchemaOf:
         5, "deregistering with tokens that are limited to some services"
     )
 
-    # All spellings of an address are one instance, under its canonical text.
+    # All spellings of an address are one instance, stored under the canonical spelling.
     addresses_by_value = _Rule(
         6, "one instance for all spellings of an address, such as fd00::a and [FD00::A]"
     )
-    # The `registry` command of version 0.1.0 cannot read snapshots any more. So a
-    # snapshot that it downloads no longer counts as a backup.
+    # From this schema on, the CLI of version 0.1.0 cannot read snapshots. A snapshot
+    # that this CLI downloads therefore no longer counts as a backup.
     snapshots_outgrow_first_release = _Gate(6)
     # A lenient check is one whose failure does not override heartbeats. Before this
-    # schema, it is stored as an ordinary check. From here until ``lenient_checks``, it
-    # is dropped instead.
+    # schema, such a check is stored as an ordinary check. From this schema until
+    # ``lenient_checks``, it is dropped instead.
     no_strict_stand_in = _Gate(6)
 
     named_checks = _Gate(
@@ -89,11 +91,12 @@ class SchemaOf:
     # A heartbeat revives the evicted registration, and a registration can set
     # ``shares_address`` to avoid eviction.
     address_sharing = _Rule(9)
-    # Our own API accepts `checks` in a registration, and their results in a heartbeat.
+    # The native API accepts `checks` in a registration, and check results in a
+    # heartbeat.
     native_named_checks = _Gate(9)
     # The response bodies of failing checks are kept.
     check_bodies = _Rule(9)
-    # A Register can demand an unused id, which does not even have a tombstone.
+    # A Register command can require an id that has no registration and no tombstone.
     unused_ids = _Rule(9)
     # A former leader's late health verdict is refused if it contradicts newer check
     # results.
@@ -117,7 +120,7 @@ class SchemaOf:
     # The end of a registration can say that its program has crashed.
     crashes = _Rule(11)
 
-    # No token takes over a name or a tombstone of another token's service.
+    # A token cannot take over a name or a tombstone of another token's service.
     guarded_names = _Rule(
         12,
         "no token takes over a name, or erases a tombstone, of another token's service",
@@ -154,7 +157,8 @@ class SchemaOf:
     releases = _Gate(
         12, "`registry canary`, the calls of each version, the history of policies"
     )
-    # Keys and sessions can be written. From now on, a read of them must be up to date.
+    # Keys and sessions can be written. From this schema on, a replica must be up to
+    # date before it serves a read of them.
     keys = _Gate(12, "Consul's keys, sessions and transactions")
     elections = _Gate(12, "locks and elections")
     # Links keep copies of other datacenters' services.
@@ -205,18 +209,20 @@ class SchemaOf:
     guarded_expectations = _Gate(13, "`registry apply` and `dump`")
     # The cluster can store tokens, and their last use.
     tokens = _Gate(13, "tokens in the cluster, and the last use of each token")
-    # A service's stand-ins can be blocked from a name that another service had first.
-    # The service's index rises whenever that may have changed, so that watchers notice.
+    # Remote instances that are listed during a failover can be blocked from a name that
+    # another service had first. The service's index increases whenever such a block may
+    # have changed, so that watchers notice.
     index_follows_bars = _Rule(13)
     # A link's failover also begins when all healthy instances are ejected.
     panic_fails_over = _Rule(13)
     # Every replica tells the links of other datacenters which instances have a version
     # that is rolled back or retired (``held_back``).
     exports_held_back = _Gate(13)
-    # A release has ``old_instances``. An older replica would drop that field.
+    # A canary ``Release`` has the field ``old_instances``, which an older replica would
+    # drop.
     release_counts_instances = _Gate(13)
-    # A batch of traffic counts may have only calls that were given up or rejected, and
-    # so an empty ``versions``. An older replica would fail on that.
+    # A batch of traffic counts may have an empty ``versions``, if all its calls were
+    # given up or rejected. An older replica would fail on such a batch.
     rounds_without_calls = _Gate(13)
 
     # A policy can have the fields and the strategy named below. An older replica would
@@ -235,30 +241,33 @@ class SchemaOf:
         14, "`registry apply` knows whether a file's shares of versions have changed"
     )
     trimming = _Gate(14, "records of the past end early when memory is short")
-    # The shared limits, such as those on registrations and services, have a reserve of
-    # 10%. It is for clients that use little of the limit, and for expired registrations
-    # that a heartbeat brings back.
+    # The cluster-wide limits, such as those on registrations and services, have an
+    # extra reserve of 10%. It is for clients that use little of the limit, and for
+    # expired registrations that a heartbeat revives.
     reserves = _Rule(14, "a reserve for light users at each shared limit")
     # Every replica tells the links of other datacenters which scheme and protocol an
     # instance uses, as far as its health checks show that.
     exports_schemes = _Gate(14)
 
-    # A registration records its pod, and ends those of other pods at its address.
+    # A registration records its Kubernetes pod, and ends the registrations of other
+    # pods at its address.
     pod_addresses = _Rule(15, "a dead pod's instance leaves when its address is reused")
-    # Traffic counts have the calls that still wait, and may have no other calls. They
-    # tell apart the callers of a token. A few successes hide no hang.
+    # Traffic counts include calls that are still waiting for a response, and may
+    # consist of only such calls. They also tell apart the callers that share a token. A
+    # service can count as hanging even if a few of its calls succeed.
     overdue_calls = _Gate(15, "calls that hang are noticed without a timeout")
-    # Every replica wakes the callers that defer their successes, and knows their age.
+    # Callers may delay their reports of successful calls. Every replica can ask such
+    # callers to report at once, and takes the age of a delayed report into account.
     deferred_reports = _Gate(15, "a busy replica lets callers report less often")
     # The times of the latest backups are recorded.
     backup_times = _Gate(15, "the doctor notices when regular backups stop")
-    # The catalog records whether new instances have made up for failing ones.
+    # The catalog records whether new instances have replaced failed ones.
     replacements = _Rule(
         15, "a service is healthy once its dead instances are replaced"
     )
-    # An older replica would drop this field of a policy.
+    # A policy can have the field ``may_wait_ms``, which an older replica would drop.
     allowed_waits = _Gate(15, "policies with `may_wait_ms`")
-    # An older replica cannot decode an entry of the cluster's tokens with `group`.
+    # A stored token can have the field `group`, which an older replica cannot decode.
     token_groups = _Gate(15, "tokens in the cluster for groups of people")
 
 

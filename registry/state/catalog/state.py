@@ -1,15 +1,17 @@
-"""The changes of a registration or an instance, which concern many stores. Pure.
+"""The catalog's write side: changes of registrations that affect several stores.
 
-``stores`` lists the kinds of state. A snapshot holds exactly the maps that decide
-something, and everything else is rebuilt from them after a restore (I8).
+``stores`` lists the stores. A snapshot holds only their primary maps, and everything
+else is rebuilt from those after a restore (invariant I8).
 
-The values are immutable and replaced whole. So a snapshot is a shallow copy of each
-map, which takes milliseconds for 100,000 registrations. Rejected: mutable leases, which
-are cheaper to renew, but a snapshot would have to copy them one by one on the event
-loop. (A ``StoredService`` is mutable: it holds what is derived for readers.)
+Stored values are immutable, and are replaced instead of modified. Taking a snapshot
+therefore needs only a shallow copy of each map, which takes milliseconds for 100,000
+registrations. Mutable leases would be cheaper to renew, but a snapshot would have to
+copy them one by one on the event loop. (``StoredService`` is an exception: it is
+mutable, and holds what is derived for readers.)
 
-No value refers back: a slot holds ids, not leases. So there are no cycles, and the
-garbage collector can ignore all of it (``gc=False``).
+Stored values never form reference cycles. For example, an instance's ``Slot`` holds
+registration ids, not leases. The garbage collector can therefore ignore them
+(``gc=False``).
 """
 
 from collections.abc import Iterable, Iterator
@@ -70,8 +72,8 @@ from registry.support.names.remote_names import is_remote
 class State(Stores):
     """The write side of the catalog.
 
-    ``tests/support/oracles/catalog_invariants.py`` lists what holds between two
-    commands.
+    ``tests/support/oracles/catalog_invariants.py`` lists the invariants that hold
+    between two commands.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -83,9 +85,9 @@ class State(Stores):
         # The maps of ``instances`` that nearly every command reads.
         self.leases, self.slots = self.instances.leases, self.instances.slots
         self.services = self.instances.services
-        # ``concerned`` has the stores that can affect a new instance, and
-        # ``concerned_while`` has one map of each such store. While that map is empty,
-        # the store affects no new instance.
+        # ``concerned`` lists the stores that can affect a new instance, such as the
+        # drains. ``concerned_while`` has one map for each of these stores. While a
+        # store's map is empty, that store cannot affect a new instance.
         self.concerned = [s for s in self.stores() if s.concerns_while is not None]
         self.concerned_while = [store.concerns_while for store in self.concerned]
 
@@ -181,7 +183,7 @@ class State(Stores):
         self.place(lease, status, cause, when, has_passed=has_passed)
 
     def end_copy(self, service_id: ServiceId, when: When, cause: str) -> None:
-        """End a copy. No heartbeat revives it."""
+        """End a sync's copy. A heartbeat cannot revive it."""
         registration = self.leases[service_id].registration
         status = self.instances.slot_of(registration).status
         self.events.note(DEREGISTERED, registration, when, cause)
@@ -222,7 +224,8 @@ class State(Stores):
     def displace(self, service_id: ServiceId, status: Status, when: When) -> None:
         """End a registration because its instance has too many.
 
-        The caller takes it off the instance, which has this ``status``.
+        The caller must remove the id from the instance. ``status`` is the instance's
+        current status.
         """
         lease = self._pop_lease(service_id, when)
         self.events.note(DEREGISTERED, lease.registration, when, DISPLACED)
@@ -263,7 +266,7 @@ class State(Stores):
             self.show(slot, when, why)
 
     def open_service(self, name: ServiceName, index: int) -> StoredService:
-        """Add a service. The caller adds its first instance at once."""
+        """Add a service. The caller must add its first instance right away."""
         service = StoredService(name, index, {})
         self.services[name] = service
         if is_remote(name):
@@ -320,7 +323,7 @@ class State(Stores):
         return instance
 
     def follow_release(self, name: ServiceName) -> None:
-        """Work out which versions a service's rollback keeps off the lists.
+        """Recompute which of a service's versions are unlisted by a rollback.
 
         Readers see the result only after ``relist``.
         """
@@ -335,7 +338,7 @@ class State(Stores):
     def relist(self, when: When | None) -> None:
         """Hide or relist instances of unlisted versions after a command.
 
-        ``when`` is None after a snapshot.
+        ``when`` is None when this is called after loading a snapshot.
         """
         keys = self.unlistings.settle()
         if when is not None:
@@ -452,8 +455,8 @@ class State(Stores):
         was_off = before is not None and before.status is not Status.HEALTHY
         is_back = was_off and after.status is Status.HEALTHY
         if is_back and self.rules.since_follows_return and after.since_ms < when.at_ms:
-            # A drain or an unhealthy machine has kept the instance off the list until
-            # now. So set ``since_ms`` to now, when the instance is listed again.
+            # A drain or an unhealthy machine has kept the instance unlisted until now.
+            # Set ``since_ms`` to the time at which it is listed again.
             _, after = self.put_slot(replace(slot, since_ms=when.at_ms))
         self.changes.announce(slot)
         was, cause = "", why or after.cause
@@ -549,7 +552,8 @@ class State(Stores):
     def vacate(self, key: Key, when: When, cause: str) -> None:
         """If an address has no instance left, record whether failovers must avoid it.
 
-        They must avoid it if its instance was lost, or if the address is drained.
+        Failovers must avoid the address if its instance was lost, or if the address is
+        drained.
         """
         if key in self.slots or is_remote(key[0]) or not self.rules.vacated_addresses:
             return

@@ -1,4 +1,4 @@
-"""The interface that each store of the catalog implements. Pure."""
+"""The interface that each store of the catalog implements."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sized
@@ -11,9 +11,10 @@ from registry.state.catalog.commands import Key
 
 
 class Section(Struct, frozen=True):
-    """One list of items in a snapshot. The tag and the type are a stored format.
+    """One list of items in a snapshot. Its tag and item type must not change.
 
-    An empty section is not written, so a new one changes no existing snapshot.
+    An empty section is not written, so adding a section does not change the snapshots
+    of states that do not use it.
     """
 
     tag: str
@@ -22,7 +23,8 @@ class Section(Struct, frozen=True):
     # The schema that a snapshot with such items needs.
     schema: int
     # Returns the items. Their order must be the same on every replica, also after
-    # ``load``. A map's order meets that if only commands change the map.
+    # ``load``. A dict's insertion order qualifies, provided that only commands change
+    # the dict.
     items: Callable[[], Collection[object]]
     # Adds one item, and may raise ValueError. A tuple is passed as several arguments.
     load: Callable[..., object]
@@ -43,16 +45,20 @@ def of_map(tag: str, item: Any, schema: int, entries: dict[Any, Any]) -> Section
 
 
 class Store(ABC):
-    """One kind of state, with its changes and its reads. ``Stores`` lists all."""
+    """The base class of each part of the catalog's state. ``Stores`` lists them all."""
 
     # The methods that apply commands, by the type of the command. Each takes the
     # position and the command, and returns an ``Outcome``.
     HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {}
-    # A map of this store. ``concerns`` is called only while the map has entries.
+    # A store that overrides ``concerns`` sets this to one of its maps. ``concerns`` is
+    # called only while that map is not empty.
     concerns_while: Sized | None = None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
-        """True if this store affects a new instance, which rules out the fast path."""
+        """True if this store affects the registration of a new instance.
+
+        Such a registration cannot take the fast path in ``new_instances``.
+        """
         return False
 
     def sections(self) -> Iterator[Section]:

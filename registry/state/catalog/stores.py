@@ -1,7 +1,7 @@
-"""The list of the catalog's stores. Pure.
+"""The list of the catalog's stores.
 
-A store may use the stores that are created before it. A change that also concerns later
-stores belongs to ``State`` or to a handler.
+A store may use the stores that are created before it. Code that must also change stores
+created later belongs in ``State`` or in a command handler.
 """
 
 from typing import Any

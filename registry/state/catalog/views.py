@@ -1,21 +1,24 @@
-"""What readers see: one immutable view per service, and lookups in O(1).
+"""The catalog's read side: one immutable view per service, and lookups in O(1).
 
-A view is built at the first read after a change, and all later reads get the same
-object. So a reader that gets the same object again knows that nothing changed. Building
-one copies the service's ``shown`` instances into a tuple. The state keeps the instances
-ready, so this takes microseconds per hundred instances, and about one more for each
-that was renewed since. Do not build the views of many services in one turn of the loop.
+A service's view is built at the first read after a change, and all later reads get the
+same object. A reader that gets the same object again therefore knows that nothing has
+changed. Building a view copies the service's ``shown`` instances into a tuple. That
+takes microseconds per hundred instances, plus about one microsecond for each instance
+that was renewed since the last view. Do not build the views of many services in one
+iteration of the event loop.
 
 ``last_heartbeat_ms`` is always up to date: a renewal drops the view, and the next read
-replaces the instance. The service's index stays. A caller may keep an expensive
-rendering while the index is the same. If it shows ``last_heartbeat_ms``, it must also
-compare ``view_number`` once a second, by its own clock. Rejected: to let the views lag
-behind by log time. Nothing here has a clock, and where renewals are rare the lag would
-last until the next one.
+updates the instance. A renewal does not change the service's index. A caller may cache
+an expensive rendering of a service for as long as the index is the same. If that
+rendering includes ``last_heartbeat_ms``, the caller must also check ``view_number``
+once a second, by its own clock. We rejected letting the views lag behind the renewals
+by a fixed time. The catalog has no clock apart from the log, so with rare renewals a
+view would stay stale until the next renewal.
 
-A service that is failed over also has *stand-ins* (see ``failovers``). The methods for
-callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_at``,
-``instances_at`` and ``count_at``. All others know only what is stored.
+A service that is failed over also has *stand-ins*: instances of another datacenter (see
+``failovers``). These methods include the stand-ins: ``service``, ``counts``, ``names``,
+``shown``, ``instance_at``, ``instances_at`` and ``count_at``. All other methods return
+only what is stored.
 """
 
 from collections.abc import Iterator, Sequence
@@ -73,7 +76,7 @@ def is_panic(service: StoredService) -> bool:
 
 
 def is_listed(instance: Instance, *, is_panic: bool) -> bool:
-    """True if a service lists this instance; ``is_panic`` is that of the service."""
+    """True if an instance is listed, given whether its service is in panic mode."""
     if instance.status is not Status.HEALTHY:
         return False
     if is_panic:
@@ -117,7 +120,7 @@ class Catalog(Stores):
         self.adopt(state)
 
     def adopt(self, state: State) -> None:
-        """Take the stores and the rules of a state: the last step of a restore."""
+        """Switch to the stores and rules of ``state``, at the end of a restore."""
         self._state, self.rules, self.limits = state, state.rules, state.limits
         for name in STORES:
             setattr(self, name, getattr(state, name))
@@ -129,13 +132,13 @@ class Catalog(Stores):
 
     @property
     def registrations(self) -> int:
-        """How many registrations our own instances have."""
+        """How many registrations the instances of this datacenter have."""
         others = len(self.machines.slots) + self.remote_copies
         return len(self.instances.leases) - others
 
     @property
     def remote_copies(self) -> int:
-        """How many copies all links keep."""
+        """How many instances the links have copied from other datacenters."""
         copies_of = self.syncs.copies_of
         return sum([len(copies_of(link)) for link in self.failovers.records])
 
@@ -174,7 +177,11 @@ class Catalog(Stores):
         return failover.at(self.instances.services[failover.source], key)
 
     def _stand_in(self, key: InstanceKey) -> Instance | None:
-        """Return a stand-in. For the key of an address, return its representative."""
+        """Return the remote instance that is listed under this key during a failover.
+
+        For the key of an address, return the one instance that is shown for that
+        address.
+        """
         failover = self.failovers.entries.get(key[0])
         if failover is None or key[:3] not in failover.addresses:
             return None
@@ -192,10 +199,11 @@ class Catalog(Stores):
         return self.vacated_addresses.of(name)
 
     def remote_failovers(self, name: str) -> list[StoredService]:
-        """Return the remote services that a policy's failover may reach.
+        """Return the remote services that a policy's ``failover`` may send calls to.
 
-        These are the services with a failover target's name, in every datacenter. A
-        local target may reach them through its stand-ins.
+        These are the services, in any datacenter, that have the name of a failover
+        target. Even a local target can lead to them, if that target is itself failed
+        over.
         """
         others = map(plain_name, self.policies.in_force(name).failover)
         names = {n for one in others for n in self.failovers.remote_spellings(one)}
@@ -230,7 +238,7 @@ class Catalog(Stores):
         return name not in self.failovers.entries and self.is_all_ejected(name)
 
     def is_all_ejected(self, name: str) -> bool:
-        """True if a service is in panic, or would be without its stand-ins."""
+        """True if a service is in panic mode, or would be without its failover."""
         service = self.instances.service(name)
         return service is not None and is_panic(service)
 
@@ -247,7 +255,7 @@ class Catalog(Stores):
         return failover is not None and self.hides_instances(failover.source)
 
     def names(self) -> Sequence[ServiceName]:
-        """Return the names of all services but remote ones, sorted; immutable."""
+        """Return the sorted names of all non-remote services, as an immutable tuple."""
         return self.instances.names.all()
 
     def registration(self, service_id: str) -> Registration | None:
@@ -274,10 +282,10 @@ class Catalog(Stores):
     def lists(self, name: str, service_id: str) -> bool:
         """True if the service lists this registration, and it is local and unexpired.
 
-        This decides whether the registration may be the service's leader. So failovers
-        are ignored, because a stand-in cannot become the leader. And an instance that a
-        rollback has taken off the list counts as listed, because it would be listed
-        again as the leader.
+        This decides whether the registration may be the service's leader. Failovers are
+        ignored, because a remote instance cannot become the leader. An instance that a
+        rollback has unlisted counts as listed, because becoming the leader would list
+        it again.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
@@ -316,7 +324,7 @@ class Catalog(Stores):
         return leader is not None and leader.name == name and not leader.bars
 
     def instance_at(self, key: InstanceKey) -> Instance | None:
-        """Return the instance with this key; None also for a record of a machine."""
+        """Return the instance with this key; None if it is missing or is a machine."""
         found = self.instances.get(key)
         return self._stand_in(key) if found is None and len(key) == 4 else found
 
@@ -338,7 +346,7 @@ class Catalog(Stores):
         return 1 if crowd is None else len(crowd.members)
 
     def shown(self, key: Key) -> Instance | None:
-        """Return the representative of an address."""
+        """Return the one instance that readers see for an address."""
         service = self.instances.services.get(key[0])
         found = None if service is None else self.instances.shown(service, key)
         return self._stand_in(key) if found is None else found
@@ -346,15 +354,15 @@ class Catalog(Stores):
     def instance_keys(self) -> Iterator[InstanceKey]:
         """Yield the keys of all instances, and of all records of machines.
 
-        The caller may pause, even across a restore. A key that changes meanwhile may
-        be missed, or be there although its instance is gone.
+        The caller may pause the iteration, even across a restore. It may then miss
+        instances that were added meanwhile, and get keys of instances that are gone.
         """
         for key in self.instances.own_keys():
             yield from [slot.instance_key for slot in self.instances.slots_at(key)]
         yield from list(self.machines.slots)
 
     def remote_keys(self) -> list[Key]:
-        """Return the addresses of remote services, and then of stand-ins; a copy."""
+        """Return a new list of the addresses of remote services, then of stand-ins."""
         services, names = self.instances.services, self.instances.remote_names.all()
         keys = [key for name in names for key in services[name].shown]
         for failover in self.failovers.entries.values():
@@ -393,23 +401,23 @@ class Catalog(Stores):
         return barred_by(next(iter(service.shown.values())).registration, tag)
 
     def senior_of_target(self, name: str) -> str:
-        """Like ``senior_of``, for a client to which `shop:80` may also mean `shop`."""
+        """Like ``senior_of``, for xDS, where `shop:80` may also mean `shop`."""
         return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
         """Return a service's state as the catalog stores it.
 
-        Users see the state that ``service_states.verdict`` works out instead.
+        This is not the state that users see, which ``service_states.verdict`` computes.
         """
         if (outage := outage_of(self, name)) is not None:
             return outage.state
         return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
 
     def breaker_states(self) -> dict[str, int]:
-        """Return how many breakers are in each state, also for a count of 0."""
+        """Return how many breakers are in each state, including states with none."""
         by_state = self.breakers.by_state
         counts = {state.value: by_state.get(state, 0) for state in BreakerState}
-        # An instance without a record was always closed.
+        # An instance without a breaker record counts as closed.
         others = sum(counts.values()) - counts[BreakerState.CLOSED]
         counts[BreakerState.CLOSED] = self.instances.count - others
         return counts
@@ -444,7 +452,7 @@ class Catalog(Stores):
         )
 
     def oldest_gone(self) -> int:
-        """Return the position of the oldest entry that Forget can remove; 0: none."""
+        """Return the log position of the oldest record that Forget can remove, or 0."""
         drains, slots = self.drains.entries, self.instances.slots
         oldest = [one.idle_since for key, one in drains.items() if key not in slots]
         oldest += [self.tombstones.gone.oldest(), self.tombstones.ended.oldest()]

@@ -30,7 +30,8 @@ class Verb(IntEnum):
     DELETE = 5
     DELETE_IF = 6
     DELETE_TREE = 7
-    # Deletes as many keys of a tree as one command may touch.
+    # Deletes keys under a prefix, but only as many as one command may touch. Unlike
+    # DELETE_TREE, it does not fail if there are more.
     DELETE_SOME = 8
     GET = 9
     GET_OR_EMPTY = 10
@@ -71,11 +72,13 @@ class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=T
     """Carry out all operations or none. Every write of a key is such a command."""
 
     operations: tuple[Operation, ...]
-    # See ``Session.may_be_used_by``.
+    # The name of the client's token; see ``Session.may_be_used_by``.
     client: str = ""
-    # The proposer finds the transaction's report by this id; empty if it needs none.
+    # An id by which the proposer finds this transaction's results. Empty if the
+    # proposer does not need them.
     ticket: bytes = b""
-    # See ``KeysMachine.room_pct``.
+    # The percentage of the store's limits that may be used; see
+    # ``KeysMachine.room_pct``.
     room_pct: int = 100
 
 
@@ -85,9 +88,11 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     session_id: str
     terms: Terms
     at_ms: int
-    # True opens a ``NodeSession``. It is ignored before schema 13, and for locks.
+    # If True, the session ends when its machine leaves (see ``NodeSession``). Ignored
+    # before schema 13, and for locks.
     ends_with_node: bool = False
-    # See ``Register.uses_reserve``.
+    # If True, the command may use the reserve above the limit on sessions; see
+    # ``Register.uses_reserve``.
     uses_reserve: bool = False
 
 
@@ -109,7 +114,7 @@ class DestroySession(
 
     session_id: str
     client: str = ""
-    # Keys, and prefixes that end in a star.
+    # The keys that the client may write, as exact keys or as prefixes ending in `*`.
     writable: tuple[str, ...] = ()
 
 
@@ -129,5 +134,5 @@ class ExpireSessions(
 
 AnyKeyCommand = Transact | OpenSession | RenewSession | DestroySession | ExpireSessions
 
-# Raises like the catalog's ``decode``.
+# Raises the same errors as the catalog's ``decode``.
 decode: Callable[[bytes], AnyKeyCommand] = decoder_of(get_args(AnyKeyCommand))

@@ -13,12 +13,13 @@ MIB = 1024 * KIB
 MAX_KEY_BYTES = KIB
 MAX_VALUE_BYTES = 512 * KIB
 MAX_OPERATIONS = 128
-# The limit on a transaction's JSON body. A body within it cannot hold a value that is
-# too large.
+# The size limit of a transaction's JSON body. It is low enough that no value in the
+# body can exceed MAX_VALUE_BYTES.
 MAX_TRANSACTION_BYTES = 512 * KIB
 
-# A lock-delay up to this long is treated as none. Patroni asks for 1 ms, and its next
-# leader would be refused while our leader is still removing the delay.
+# A lock-delay up to this long is treated as no delay. Patroni asks for 1 ms. Ending a
+# delay takes a log command, so Patroni's next leader would be refused the lock until
+# that command was applied.
 NO_DELAY_UP_TO_S = 0.01
 
 
@@ -27,7 +28,8 @@ class KeyLimits:
     """The bounds of one store. Tests use smaller bounds."""
 
     keys: int = 500_000
-    # The total size of all keys, values, folder stamps, and keys in lock-delays.
+    # The limit on the total size of all keys, values, folder stamps (see ``store``),
+    # and keys in lock-delays.
     size_bytes: int = 512 * MIB
     # The overhead that is charged for each key in a lock-delay, even if the key is
     # deleted.
@@ -35,7 +37,7 @@ class KeyLimits:
     # Ended sessions count towards this limit until their lock-delay is over.
     sessions: int = 100_000
     keys_per_session: int = 1_000
-    # The most keys that one command may read or delete by operations on trees.
+    # The most keys that one command may read or delete through prefix operations.
     touched_keys: int = 10_000
     # A reserve, so that locks can still change hands in a full store. A transaction may
     # use it if it adds only keys that it locks, and at most ``small_growth_bytes``.
@@ -45,7 +47,7 @@ class KeyLimits:
 
     @property
     def reserve_pct(self) -> int:
-        """The reserve for locks as a share of the limits, rounded up."""
+        """The reserve for locks as a percentage of the limits, rounded up."""
         of_keys = -(-100 * self.reserve_keys // self.keys)
         return max(of_keys, -(-100 * self.reserve_bytes // self.size_bytes))
 

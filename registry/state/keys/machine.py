@@ -1,4 +1,4 @@
-"""Keys and sessions as a state machine. Same log, same state (I1).
+"""The state machine for keys and sessions. The same log gives the same state (I1).
 
 bytes -> commands -> transactions, sessions -> store -> listeners, readers
 """
@@ -38,11 +38,14 @@ _FREED_AT_ONCE = 500
 
 
 class KeysListener(ABC):
-    """Gets the changes of keys and sessions. The catalog's ``Listener`` rules apply."""
+    """Is notified of changes to keys and sessions.
+
+    The rules of the catalog's ``Listener`` apply.
+    """
 
     @abstractmethod
     def keys_restored(self) -> None:
-        """Called when a snapshot has replaced the store. No changes are listed."""
+        """Called when a snapshot has replaced the store. No differences are given."""
 
     def keys_changed(self, keys: list[str]) -> None:
         """Called after an entry, with the keys that it changed. Keys may repeat."""
@@ -60,7 +63,7 @@ class KeysListener(ABC):
         return
 
     def transacted(self, ticket: bytes, report: Report) -> None:
-        """Called while an entry is applied, for each transaction with a ticket."""
+        """Called with the results of each transaction that has a ``ticket`` (an id)."""
         return
 
 
@@ -86,7 +89,10 @@ class KeysMachine:
         self._listeners.append(listener)
 
     def apply(self, position: int, encoded: bytes) -> bytes:
-        """Carry out one command. Returns and raises like ``CatalogMachine.apply``."""
+        """Apply one command.
+
+        The result and errors are as in ``CatalogMachine.apply``.
+        """
         command = decode(encoded)
         if isinstance(command, OpenSession):
             code = sessions.open_session(self.store, position, command, self._rules())
@@ -102,7 +108,7 @@ class KeysMachine:
         return _ENCODED[report.code]
 
     def applied(self) -> None:
-        """Announce the changes of an entry that is applied completely."""
+        """Notify listeners of the changes, once a log entry is completely applied."""
         store = self.store
         if keys := store.changed_keys:
             store.changed_keys = []
@@ -126,7 +132,7 @@ class KeysMachine:
         return self._replaced is not None
 
     def adopt(self, store: Store) -> None:
-        """Replace the store by that of a snapshot."""
+        """Replace the store with one that was loaded from a snapshot."""
         # A paused reader may still use the old store. When the last reader has released
         # it, a shallow copy keeps its contents until they are freed in steps.
         finalize(self.store, self._free_in_steps, copy(self.store))
@@ -135,5 +141,6 @@ class KeysMachine:
             listener.keys_restored()
 
     def _free_in_steps(self, replaced: Store) -> None:
-        # Any older copy is freed at once: a stall is better than running out of memory.
+        # If an earlier replaced store is not fully freed yet, this frees it at once. A
+        # short stall is better than running out of memory.
         self._replaced = replaced

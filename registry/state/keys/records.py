@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from registry.model import ServiceId
 from registry.state.catalog.interning import shared_tags
 
-# Size estimates for ``quotas.memory_model``. Its size of a session already includes the
-# usual terms.
+# Size estimates for ``quotas.memory_model``. That model's fixed size per session
+# already includes ``_USUAL_TERMS_BYTES`` for the session's settings (``Terms``).
 _TEXT_BYTES, _TIE_BYTES, _USUAL_TERMS_BYTES = 70, 400, 400
 
 
@@ -67,7 +67,7 @@ class Terms(Record, frozen=True, gc=False):
     ties: tuple[Tie, ...] = ()
     # The name of the client's token. Empty: every client may use the session.
     owner: str = ""
-    # No command of the log reads the following fields.
+    # The following fields are only stored for display. No command handler reads them.
     name: str = ""
     node: str = ""
     ttl_text: str = ""
@@ -77,7 +77,7 @@ class Terms(Record, frozen=True, gc=False):
 
     @property
     def extra_bytes(self) -> int:
-        """Estimate how much more memory these terms take than usual ones."""
+        """Estimate how much more memory these settings take than typical ones."""
         checks = *self.node_checks, *self.service_checks, *self.checks
         texts = self.name, self.node, *checks, *(tie.check_id for tie in self.ties)
         size_bytes = sum([_TEXT_BYTES + len(text.encode()) for text in texts])
@@ -122,7 +122,8 @@ class Session(Record, frozen=True, gc=False):
 class NodeSession(Session, frozen=True, gc=False):
     """A session that ends when the machine ``terms.node`` leaves. Schema 13.
 
-    It is a type and not a field, as older versions refuse a record with more fields.
+    This is a subclass and not a field of ``Session``, because older versions refuse a
+    record with more fields.
     """
 
 
@@ -130,10 +131,11 @@ class LockDelay(Record, frozen=True, gc=False):
     """The keys of an ended session, which cannot be locked yet."""
 
     session_id: str
-    # The position of the session's end. For a lock, the position of its last renewal.
+    # The log position of the session's end. For a native lock, it is the position of
+    # the lock's last renewal instead.
     ended_at: int
     lasts_s: float
     keys: tuple[str, ...]
-    # Only for a lock: its last holder, and the ``LockEnd`` that says why it ended.
+    # Only for a native lock: its last holder, and a ``LockEnd`` that says why it ended.
     former: Session | None = None
     cause: str = ""

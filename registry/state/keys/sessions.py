@@ -2,8 +2,9 @@
 
     open --> renewed, any number of times --> ended --(lock-delay)--> forgotten
 
-Every end releases or deletes the session's keys. No session can lock those keys until
-the leader has ended the lock-delay, so a former holder has time to notice its loss.
+When a session ends, its keys are released or deleted. No session can lock those keys
+until the leader has ended the lock-delay. That gives the former holder time to notice
+that it has lost its locks.
 """
 
 from msgspec.structs import replace
@@ -72,7 +73,7 @@ def may_destroy(
 
 
 def expire(store: Store, position: int, command: ExpireSessions) -> Code:
-    """End the sessions and delays that the leader names, except outdated items."""
+    """End the command's sessions and lock-delays, skipping items that are outdated."""
     for session_id, renewed_at in command.silent:
         session = store.sessions.get(session_id)
         if session is not None and session.renewed_at == renewed_at:

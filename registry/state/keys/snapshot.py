@@ -1,4 +1,4 @@
-"""The snapshot format of a store. The catalog comes first, then locks, then keys.
+"""The snapshot format of the key store and the lock store, which follow the catalog.
 
     chunk 1   the header: positions, and how many items follow
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
@@ -19,7 +19,7 @@ from registry.state.keys.limits import KIB, KeyLimits
 from registry.state.keys.records import LockDelay, NodeSession, Pair, Session
 from registry.state.keys.store import Store
 
-# A chunk ends before the item that would take it beyond this size. Restoring one takes
+# The size limit of a chunk, unless a single item is larger. Restoring one chunk takes
 # about a millisecond.
 CHUNK_BYTES = 256 * KIB
 ITEMS_PER_CHUNK = 250
@@ -33,7 +33,7 @@ class _Header(_Chunk, frozen=True, tag="keys"):
     keys_changed_at: int
     sessions_changed_at: int
     counts: tuple[int, int, int, int]
-    # How many keys the store had, if this snapshot lacks them.
+    # If the keys were left out of this snapshot, how many the store had; otherwise 0.
     keys_left_out: int = 0
 
 
@@ -76,12 +76,12 @@ _HEADER_TAG, _LOCKS_TAG = _encode("keys"), _encode("locks")
 
 
 def is_first(chunk: bytes) -> bool:
-    """True if the keys begin with this chunk of a snapshot."""
+    """True if this is the first chunk of a snapshot's keys."""
     return chunk.startswith(_HEADER_TAG, 1)
 
 
 def is_first_of_locks(chunk: bytes) -> bool:
-    """True if the locks begin with this chunk of a snapshot."""
+    """True if this is the first chunk of a snapshot's locks."""
     return chunk.startswith(_LOCKS_TAG, 1)
 
 
@@ -182,7 +182,10 @@ def _cut[T](
 
 
 class Reader:
-    """Builds a new store from chunks. Raises ValueError like the catalog's reader."""
+    """Builds a new store from snapshot chunks.
+
+    Raises ValueError if they are invalid.
+    """
 
     def __init__(self, limits: KeyLimits, former: Store | None = None) -> None:
         """The new store reuses equal records of ``former``, to save memory."""
@@ -192,7 +195,7 @@ class Reader:
         self._header: _Header | None = None
 
     def forget_former(self) -> None:
-        """Reuse no more records, so that the former store can be freed."""
+        """Stop reusing the former store's records, so that it can be freed."""
         self._former = self._store
 
     @property
@@ -246,7 +249,7 @@ class Reader:
         return known if known == session else session
 
     def finish(self) -> Store:
-        """Return the complete store; an unused one if there was no chunk."""
+        """Return the complete store, which is empty if there were no chunks."""
         store = self._store
         if self._header is not None and self._header.counts != _counts(store):
             raise ValueError(

@@ -1,16 +1,18 @@
-"""The state of keys and sessions, with the positions that blocking reads compare.
+"""Stores keys and sessions, with the log positions that blocking queries compare.
 
-The position of a response must grow with each change of that response, including a
-delete. A tombstone for each deleted key would need a cleanup, so deletes are recorded
-as *stamps* on folders instead. A stamp is the position of a delete.
+Each response to a read has a position, which must increase whenever the response
+changes, including by a delete. A tombstone for each deleted key would need a cleanup.
+Instead, a delete is recorded on a folder as a *stamp*, which holds the delete's log
+position. A *tree* is the set of keys with a given prefix.
 
 1. A delete stamps the deepest folder above the key that still has keys. The root, which
    is the empty string, always counts as such a folder.
-2. A folder's stamp is removed with its last key. That delete stamps a folder further
-   up.
-3. The position of a tree is the highest among its keys, the stamps within it, and the
-   stamp of the folder in which its prefix ends.
-4. The position of an absent key or an empty tree is the highest stamp above it.
+2. When a folder's last key is deleted, the folder's stamp is removed, and a folder
+   further up is stamped instead.
+3. The position of a tree is the highest of these: the positions of its keys, the stamps
+   within the tree, and the stamp of the folder in which its prefix ends.
+4. The position of an absent key or an empty tree is the highest stamp among the folders
+   above it.
 """
 
 from collections.abc import Iterable, Iterator
@@ -76,25 +78,31 @@ class Store:
     # -- reading
 
     def walk(self, prefix: str, start: str = "") -> Iterator[Pair]:
-        """Iterate over a tree from ``start``, in order. Do not await meanwhile."""
+        """Iterate over the keys with a prefix, in order, from ``start`` on.
+
+        Do not await while iterating.
+        """
         return self._sorted.irange_key(max(prefix, start), _after(prefix), _HALF_OPEN)
 
     def count(self, prefix: str) -> int:
-        """Return the number of keys in a tree, without looking at each."""
+        """Return the number of keys with a prefix, without iterating over them."""
         end, find = _after(prefix), self._sorted.bisect_key_left
         return (len(self.pairs) if end is None else find(end)) - find(prefix)
 
     def position_of_absent(self, key: str) -> int:
-        """Return the position of an absent key, or of an empty tree."""
+        """Return the log position to report for an absent key or an empty prefix."""
         folders = [key[: at + 1] for at, each in enumerate(key) if each == "/"]
         return max([self.stamps.get(f, NEVER_CHANGED) for f in (ROOT, *folders)])
 
     def stamp_of_folder(self, prefix: str) -> int:
-        """Return the stamp of the folder in which a prefix ends."""
+        """Return the position of the last delete recorded on a prefix's folder."""
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
 
     def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:
-        """Yield the highest of every ``step`` stamps in a tree. Awaiting is safe."""
+        """Yield the highest delete stamp of each batch of ``step`` folders in a tree.
+
+        The caller may await between batches.
+        """
         stamps, start, end = self.stamps, prefix, _after(prefix)
         while folders := list(islice(stamps.irange(start, end, _HALF_OPEN), step)):
             yield max(map(stamps.__getitem__, folders))
@@ -133,9 +141,9 @@ class Store:
                 del self.held[pair.session_id]
 
     def _stamp_above(self, folder: str, position: int) -> str:
-        """Follow rules 1 and 2 for a folder that has lost a key.
+        """Record a delete in ``folder``, by rules 1 and 2 of the module's docstring.
 
-        Return the topmost folder that has no keys left, or '' if there is none.
+        Returns the topmost folder that has no keys left, or '' if there is none.
         """
         neighbours = (
             next(self._sorted.irange_key(max_key=folder, reverse=True), None),
@@ -193,7 +201,7 @@ class Store:
         self.terms_bytes += session.terms.extra_bytes
 
     def load_stamp(self, folder: str, position: int) -> None:
-        """Set the stamp of a folder."""
+        """Record the log position of a delete on a folder, as the folder's stamp."""
         if folder not in self.stamps:
             self.size_bytes += len(folder)
         self.stamps[folder] = position

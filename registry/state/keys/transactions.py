@@ -63,7 +63,7 @@ def transact(
 class _Draft:
     """The pending changes of a transaction.
 
-    Each rule returns None, or an error code.
+    There is one method for each verb. It returns None on success, or an error code.
     """
 
     __slots__ = ("_client", "_position", "_store", "_touched", "changes", "results")
@@ -81,7 +81,7 @@ class _Draft:
         return self.changes[key] if key in self.changes else self._store.pairs.get(key)
 
     def _tree(self, prefix: str) -> list[Pair] | None:
-        """Return the pairs of a tree, in order; None if they are too many."""
+        """Return the pairs with a prefix, in order; None if there are too many."""
         self._touched += self._store.count(prefix)
         if self._touched > self._store.limits.touched_keys:
             return None
@@ -110,7 +110,7 @@ class _Draft:
     # -- the rules, one for each verb
 
     def set(self, op: Operation, found: Pair | None) -> Code | None:
-        """Locks are advisory: a plain write keeps the holder."""
+        """Write a key. Locks are advisory, so a plain write keeps the lock's holder."""
         self._write(op, found, 0, "" if found is None else found.session_id)
         return None
 

@@ -29,7 +29,7 @@ class RenewLock(RenewSession, frozen=True, gc=False, tag="locks.renew", kw_only=
 
 
 class ReleaseLock(KeyCommand, frozen=True, gc=False, tag="locks.release", kw_only=True):
-    """The owner has stopped its work, so another may take the lock at once."""
+    """Release a lock. The owner has stopped working, so others may take it at once."""
 
     name: str
     owner: str
@@ -37,7 +37,7 @@ class ReleaseLock(KeyCommand, frozen=True, gc=False, tag="locks.release", kw_onl
 
 
 class BreakLock(KeyCommand, frozen=True, gc=False, tag="locks.break", kw_only=True):
-    """An administrator ends the grant with this fence."""
+    """An administrator takes a lock from the holder that has this fencing token."""
 
     name: str
     fence: int
@@ -47,10 +47,10 @@ class BreakLock(KeyCommand, frozen=True, gc=False, tag="locks.break", kw_only=Tr
 class ExpireLocks(
     ExpireSessions, frozen=True, gc=False, tag="locks.expire", kw_only=True
 ):
-    """The leader ends locks and their delays.
+    """The leader ends expired locks and their delays.
 
-    Lock names are reused, so this command must not touch a grant that was made after
-    the index ``seen``.
+    Lock names are reused. The command therefore leaves a lock alone if it was granted
+    after ``seen``, the log index that the leader had applied when it decided.
     """
 
     seen: int
@@ -59,5 +59,5 @@ class ExpireLocks(
 
 AnyLockCommand = TakeLock | RenewLock | ReleaseLock | BreakLock | ExpireLocks
 
-# Raises like the catalog's ``decode``.
+# Raises the same errors as the catalog's ``decode``.
 decode: Callable[[bytes], AnyLockCommand] = decoder_of(get_args(AnyLockCommand))

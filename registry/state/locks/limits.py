@@ -7,10 +7,11 @@ are not settings.
 from registry.model import ServiceName
 
 MIN_TTL_S, DEFAULT_TTL_S = 2.0, 15.0
-# The longest TTL. A restored cluster does not know the last grants, so it grants
-# nothing for this long.
+# The longest TTL of a lock. A restored cluster does not know which locks were granted
+# after its backup, so it grants no lock for this long.
 MAX_TTL_S = 60.0
-# The most locks that are held or delayed. Elections count, but are never refused.
+# The most locks that may be held or in a delay. The locks of elections count towards
+# this limit, but are never refused because of it.
 MAX_LOCKS = 20_000
 MAX_HOLDER_CHARS = 200
 

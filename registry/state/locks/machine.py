@@ -1,15 +1,17 @@
-"""Applies the commands for locks. Same log, same state (I1).
+"""The state machine for locks. The same log always gives the same state (I1).
 
     free --take--> held --release, or no renewal for a TTL--> free
                     |
                     +--broken, or its instance is not listed--> delayed --> free
 
-A lock is a session whose id is the lock's name, and whose position is the fence. Locks
-have a separate store from the keys, so Consul's API cannot reach them.
+A lock is stored as a session whose id is the lock's name. The log position at which it
+was granted is its fence (fencing token). Locks have a separate store from the keys, so
+Consul's API cannot reach them.
 
 K1  A lock gets a new holder only after its holder has released it, or a full TTL after
-    the holder's last renewal. So a delay lasts for the rest of the TTL.
-K2  Fences only grow, as positions do, even across a restore.
+    the holder's last renewal. A lock that was taken from its holder is therefore
+    "delayed" (unavailable) for the rest of the TTL.
+K2  Fences only grow, even across a restore, because log positions do.
 """
 
 from collections.abc import Callable
@@ -49,7 +51,7 @@ EVERY_LOCK = "*"
 
 
 class LocksMachine(KeysMachine):
-    """Applies the commands of locks, and tells the catalog which instance leads."""
+    """Applies the commands for locks, and tells the catalog about elected leaders."""
 
     def __init__(self, catalog: Catalog, state: Callable[[], State]) -> None:
         super().__init__(KEY_LIMITS)
@@ -66,7 +68,7 @@ class LocksMachine(KeysMachine):
         return self.store.delays.get(EVERY_LOCK) or self.store.delays.get(name)
 
     def obstacle(self, command: TakeLock) -> Code | None:
-        """Return why a command would be refused now."""
+        """Return the code with which a ``TakeLock`` would be refused now, or None."""
         store, name, terms = self.store, command.session_id, command.terms
         if (held := store.sessions.get(name)) and held.terms.owner == terms.owner:
             is_same = (held.terms.lasts_s, held.terms.ties) == (
@@ -111,8 +113,9 @@ class LocksMachine(KeysMachine):
         """End all locks, and grant none until every former TTL has passed.
 
         The former cluster may have granted any lock after the snapshot was taken. The
-        delay counts from position 0, which the leader dates to its own start. So a
-        cluster that was restored long ago does not wait again when it is upgraded.
+        delay counts from log position 0, which the leader treats as the time of its own
+        start. As a result, a cluster that was restored long ago does not wait again
+        when an upgrade turns locks on.
         """
         self.store = store = Store(self.store.limits)
         every = (EVERY_LOCK,)
@@ -135,7 +138,11 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _release(self, when: When, command: ReleaseLock) -> Code:
-        """Release a lock. A holder that was unlisted can also end its delay."""
+        """Release a lock.
+
+        A holder that lost the lock because its instance was unlisted can use this to
+        end the lock's delay early.
+        """
         held = self.store.sessions.get(command.name)
         if held is not None and held.terms.owner == command.owner:
             self._end(held, LockEnd.RELEASED, when)
@@ -149,7 +156,11 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _break(self, when: When, command: BreakLock) -> Code:
-        """Break a lock. The whole TTL must then pass, even if the grant has ended."""
+        """Take a lock from its holder. It stays unavailable until its TTL ends.
+
+        If that holder has already lost the lock and its delay is running, the holder
+        can no longer end the delay early.
+        """
         store, name = self.store, command.name
         held = store.sessions.get(name)
         if held is not None and held.created_at == command.fence:

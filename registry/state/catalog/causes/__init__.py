@@ -1,1 +1,1 @@
-"""The stored causes of changes: their texts, their kinds and their wording. Pure."""
+"""The causes that are stored with each change: their texts, kinds and wording."""

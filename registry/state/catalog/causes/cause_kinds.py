@@ -1,11 +1,13 @@
-"""What a stored cause means. Pure.
+"""Classifies and parses causes, the stored texts that say why something changed.
 
-The log and snapshots hold only the text of a cause (``cause_texts``). Code decides by
-``kind_of``, or by a function below it, and never by the text: `make check` enforces it.
+The log and snapshots hold only the text of a cause (``cause_texts``). Other code must
+not inspect that text. It calls ``kind_of`` or another function of this module instead,
+and `make check` enforces that.
 
-The handlers decide by kinds, so a stored text must keep its kind for ever, or replicas
-that apply the same log would diverge (I1). Only the beginning of a cause counts, as the
-rest may be a service's or an operator's words.
+The command handlers branch on the kind. A stored text must therefore keep its kind
+forever, or replicas that apply the same log would diverge (invariant I1). Only the
+beginning of a cause determines its kind, because the rest may be free text from a
+service or an operator.
 """
 
 import re
@@ -57,7 +59,7 @@ class CauseKind(StrEnum):
     POLICY = auto()
     ELECTION = auto()
     FAILOVER = auto()
-    # Nearly all calls fail. No stored cause has this kind.
+    # Nearly all calls to the service fail. No stored cause has this kind.
     CALLS = auto()
     # The cause is empty.
     NONE = auto()
@@ -72,11 +74,12 @@ IN_TRANSITION = frozenset({_K.STARTING_AT_SOURCE, _K.ENDING_AT_SOURCE})
 # Causes of a copy that is not listed because of its source (such as Kubernetes): the
 # source says that the instance is starting, stopping or unhealthy.
 BY_SOURCE = IN_TRANSITION | {_K.UNHEALTHY_AT_SOURCE}
-# The service, or the source of its copy, says "unhealthy". That outranks its checks.
+# Causes in which the service, or the source of its copy, reports "unhealthy". Such a
+# report overrides the results of the health checks.
 SAID_UNHEALTHY = BY_SOURCE | {_K.REPORTED_UNHEALTHY}
 # Causes of a status that the service, or the source of its copy, has reported.
 SAID = SAID_UNHEALTHY | {_K.REPORTED}
-# A check keeps the instance off the list.
+# Causes in which a health check keeps the instance from being listed.
 FOUND_UNHEALTHY = frozenset({_K.CHECK_FAILED, _K.FLAPPING})
 EXPIRIES = frozenset({_K.LEASE_EXPIRED, _K.SYNC_EXPIRED, _K.SYNC_LOST_RIGHT})
 # Causes of an instance that ended without an orderly deregistration.
@@ -152,7 +155,8 @@ _REPLACED = re.compile(rf"{texts.REPLACED}(\S+) belongs to (\S+)( now)?")
 # A token's name contains no quotation mark, so the next one ends the author.
 _AUTHOR = re.compile(r"policy \w+" + texts.by_author('([^"]*)'))
 
-# A probe that got no byte from its target, in the words of ``health.probes.causes``.
+# Matches the cause of a probe that received no data from its target. The phrases come
+# from ``health.probes.causes``.
 _SILENT = re.compile(
     rf"{texts.CHECK_FAILED}: (?!.*redirected to )(.*: )?"
     "(connect refused|no route to host|no answer to connect|timed out|name not found)"
@@ -171,7 +175,7 @@ def kind_of(cause: str) -> CauseKind:
 
 
 def is_unlisted(instance: Instance) -> bool:
-    """True if an instance is healthy, but not listed as its version was rolled back."""
+    """True if a healthy instance is unlisted because its version was rolled back."""
     return instance.status is Status.DRAINING and instance.cause == texts.UNLISTED
 
 
@@ -204,7 +208,7 @@ def output_in(cause: str) -> str:
 
 
 def is_silent(cause: str) -> bool:
-    """True if a check has failed without any answer from the instance's port."""
+    """True if a check failed without any response from the instance's port."""
     return _SILENT.match(cause) is not None
 
 
@@ -214,7 +218,7 @@ def names_check(cause: str, check_id: str) -> bool:
 
 
 def mentions_check(cause: str, check_id: str, *, with_output: bool) -> bool:
-    """True if the id of a check stands anywhere in the cause."""
+    """True if the id of a check appears anywhere in the cause."""
     return (f": {check_id}: " if with_output else f": {check_id}") in cause
 
 

@@ -1,7 +1,8 @@
-"""Every cause that the log and snapshots store. Pure.
+"""The texts of all causes: the stored explanations of why something changed.
 
-A text never changes: replicas of several versions must store the same one, and users'
-programs compare it. A new cause also needs its kind in ``cause_kinds``.
+These texts must never change. Replicas that run different versions must store the same
+text, and users' programs compare the texts. When you add a cause, also give it a kind
+in ``cause_kinds``.
 """
 
 from enum import StrEnum
@@ -52,7 +53,7 @@ CRASHED = "crashed: "
 PORT_CLOSED = "port_closed: "
 REPLACED = "replaced: "
 RESPELLED = "the same address as "
-# In a snapshot of schema 1, this prefix is the whole cause of each tombstone.
+# In a snapshot of schema 1, each tombstone's cause is just this prefix, with no rest.
 EXPIRED = "lease_expired"
 EXPIRED_WITH_CHECK = "lease_expired: no heartbeat or passing check"
 SYNC_EXPIRED = "lease_expired: no report of the sync"
@@ -114,7 +115,7 @@ FORMER_BREAKER_CAUSES = (
 
 
 def with_reason(cause: str, reason: str) -> str:
-    """Return a cause with the words of an operator or a service, if there are any."""
+    """Append the reason that an operator or a service gave, if any, to a cause."""
     return f"{cause}: {reason}" if reason else str(cause)
 
 
@@ -126,7 +127,7 @@ def reported(status: Status, note: str) -> str:
 
 
 def policy_changed(cause: str, change: PolicyChange, before: Policy | None) -> str:
-    """Add the author of a change, and what it does, to the cause of a policy."""
+    """Append the author and a summary of a policy change to its cause."""
     if change.is_automatic:
         cause += " automatically"
     elif change.by:
@@ -230,7 +231,7 @@ def expired(after_s: float, *, has_check: bool) -> str:
 
 
 def expired_again(after_s: float) -> str:
-    """Return the cause for removing an instance that was kept after its expiry."""
+    """Return the cause for finally removing an expired instance kept as unhealthy."""
     return f"{UNHEALTHY_TOO_LONG} {after_s:g} s"
 
 
@@ -240,7 +241,7 @@ def with_former(cause: str, former: str) -> str:
 
 
 def with_first(cause: str, former: str) -> str:
-    """Return the next cause of a breaker, together with why it first opened."""
+    """Return a breaker's new cause, followed by the cause of its first opening."""
     return with_former(cause, former.rpartition(BEFORE)[2])
 
 

@@ -1,7 +1,8 @@
-"""Stored causes in the words that people read. Pure.
+"""Rewords stored causes for display.
 
-Stored texts never change, so they are reworded when they are shown. The command line
-and the console use the same table; JSON keeps the stored text.
+Stored texts must never change, so better wording is applied only when a cause is shown.
+The command line and the console use the same table of rewordings. JSON output keeps the
+stored text.
 """
 
 import re
@@ -15,9 +16,9 @@ from registry.state.catalog.causes.cause_texts import BEFORE, BreakerCause
 # console uses the regexes too, so each must mean the same in Python and in JavaScript.
 Rewording = tuple[str, str]
 
-# Rewordings of codes such as `lease_expired`. They also apply to piped output and to
-# `GET /why`, which programs may parse. Do not add rows here: that could break those
-# programs.
+# Rewordings of codes such as `lease_expired`. Unlike the other rewordings, these also
+# apply to piped output and to `GET /why`, which programs may parse. Do not add rows
+# here: that could break those programs.
 _CODES: tuple[Rewording, ...] = (
     (rf"{texts.EXPIRED}\b", "lease expired"),
     (rf"{texts.CHECK_FAILED}\b", "check failed"),
@@ -73,7 +74,7 @@ IN_THE_PAST: tuple[Rewording, ...] = (
 
 
 def cause_text(cause: object) -> str:
-    """Return a cause for a terminal, in the words of the console."""
+    """Reword a cause for the terminal, with the same wording as the console."""
     return _reworded(str(cause or ""), REWORDINGS)
 
 

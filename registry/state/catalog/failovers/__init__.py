@@ -1,1 +1,1 @@
-"""What the catalog stores about failovers to other datacenters. Pure."""
+"""What the catalog stores about failovers to other datacenters."""

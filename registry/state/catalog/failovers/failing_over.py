@@ -1,4 +1,4 @@
-"""Begins, updates and ends failovers after each command. Pure.
+"""Begins, updates and ends failovers after each command.
 
 The rules are in ``failovers``.
 """
@@ -66,10 +66,10 @@ def follow(state: State, marks: Marks, when: When) -> None:
 
 
 def follow_claims(state: State) -> None:
-    """Tell listeners about stand-ins that a log entry may have blocked or unblocked.
+    """Notify listeners of stand-ins that a log entry may have blocked or unblocked.
 
-    Whether a stand-in is blocked from a name depends on which local service had that
-    name first; see ``name_claims``.
+    A stand-in is a remote instance that is listed during a failover. It is blocked from
+    a name if another local service had that name first; see ``name_claims``.
     """
     claims, failovers = state.claims, state.failovers
     names: set[ServiceName] = set()
@@ -155,9 +155,9 @@ def _is_ours(state: State, key: Key) -> bool:
 def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
     """Remove the remote services that now have a usable stand-in from ``barren``.
 
-    ``barren`` caches the remote services that have none, because each of their healthy
-    addresses is also an address of the local service. Without the cache, every change
-    would scan all instances of such a remote service again.
+    ``barren`` caches the remote services that have no usable stand-in, because each of
+    their healthy addresses is also an address of the local service. Without the cache,
+    every change would scan all instances of such a remote service again.
     """
     barren = state.failovers.barren
     for name, keys in changed.items():
@@ -219,9 +219,10 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
 def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
     """Update the outage record of a service that runs only in other datacenters.
 
-    When a failover of such a service ends, and the service has callers or an expected
-    number of instances, it gets an idle record. Empty lookups can then mark it as down.
-    The next failover removes the record, unless an operator has dismissed it.
+    When a failover of such a service ends, the service gets an outage record in the
+    state "idle", provided that it has callers or an expected number of instances.
+    Lookups that find no instance can then mark the service as down. The next failover
+    removes the record, unless an operator has dismissed it.
 
     The record's address is empty, because no local instance has ended.
     """

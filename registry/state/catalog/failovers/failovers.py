@@ -1,24 +1,31 @@
-"""Services that list the instances of another datacenter. Pure; schema 12.
+"""Failovers: services that list the instances of another datacenter (since schema 12).
 
-A link keeps copies of the service ``shop`` in the west as ``shop@west``. While ``shop``
-is failed over, readers also get the healthy ones as instances of ``shop``, under that
-name. These *stand-ins* are derived, and never stored.
+A link stores copies of the service ``shop`` from the datacenter ``west`` as
+``shop@west``. While ``shop`` is failed over, readers get the healthy copies as
+instances of ``shop``. These renamed copies are called *stand-ins*. They are derived,
+and never stored.
 
-1. A service is failed over exactly while it lists no instance of its own, no other
-   spelling of its name does, and a link with a failover for it has a stand-in. A
-   spelling whose instances are all blocked from the name does not count.
-   Since schema 13, stand-ins also replace the instances that it would list in panic.
-   A panic from before the upgrade ends with the service's next change.
-2. The first such link counts, in the operator's order. But its datacenter may be gone,
-   so a link moves back if it had been silent for ``GONE_S`` at another link's last
-   report. It comes last if it has ended, or has had no source for ``TAKE_OVER_S``.
-   A link keeps its place even if all its copies are held back.
-3. No stand-in has the address of one of the service's own instances, or since schema
-   13 a ``vacated`` one. A call to that address would arrive here, and not in the west.
+1. A service is failed over exactly while three conditions hold: it lists no instance of
+   its own, no service whose name differs only in letter case lists one, and a link that
+   allows its failover has a stand-in. The second condition ignores services whose
+   instances are all blocked from the name. Since schema 13, unhealthy instances that
+   the service would list only in panic mode do not prevent a failover. If a service was
+   in panic mode before that upgrade, this rule takes effect at the service's next
+   change.
+2. If several links qualify, the first in the operator's order is used. But a link's
+   datacenter may be gone. Therefore a link ranks lower if it had been silent for
+   ``GONE_S`` when another link last reported. It ranks last if it has ended, or has
+   been unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if all
+   its copies are of versions that the source has rolled back or retired.
+3. No stand-in has the address of one of the service's own instances. Since schema 13,
+   it cannot have the address of a lost local instance either (see ``vacated``). A call
+   to such an address would arrive in this datacenter, not in the other.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
-5. A change of the stand-ins raises the service's index, and listeners get their keys.
-6. Stand-ins are blocked from the names of other services here: see ``name_claims``.
-   A cluster without tokens blocks nothing. There, the link's report names no client.
+5. When the stand-ins change, the service's index increases, and listeners get the keys
+   of the changed stand-ins.
+6. Stand-ins are blocked from names that other local services have; see ``name_claims``.
+   A cluster without tokens blocks nothing. The catalog recognizes such a cluster by the
+   empty ``client`` in the link's report.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -57,7 +64,7 @@ FAILED_OVER, AT_HOME = "failover:on", "failover:off"
 class StoredFailover(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """What a snapshot holds of a ``Failover``."""
+    """The part of a ``Failover`` that snapshots store."""
 
     datacenter: str
     since_ms: int
@@ -97,11 +104,11 @@ class Failover:
         self._renamed: dict[ServiceId, tuple[Instance, Instance]] = {}
 
     def stored(self) -> StoredFailover:
-        """Return what a snapshot holds."""
+        """Return the part of this failover that snapshots store."""
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
-        """Return the names from which one stand-in, or all stand-ins, are blocked.
+        """Return the names that ``copy`` (or, if None, any stand-in) is blocked from.
 
         A stand-in is blocked from the names of other services in this datacenter,
         unless the cluster runs without tokens.
@@ -169,7 +176,8 @@ class Failovers(Store):
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
         self.get = getter(self.entries)
-        # The last reports of all links. Without any, commands do no work for failovers.
+        # The last report of each link. While this is empty, commands skip all failover
+        # work.
         self.records: dict[str, SyncRecord] = {}
         # The links that allow failover, most preferred first. Each entry has the link's
         # datacenter and the patterns of the services that may fail over to it.
@@ -177,7 +185,8 @@ class Failovers(Store):
         # True if the current command has changed ``links``, so that all failovers must
         # be decided again.
         self.is_relinked = False
-        # The names of all remote services, by their plain names in lower case.
+        # Maps a lower-case service name, such as ``shop``, to its remote services, such
+        # as ``shop@west``.
         self.sources: dict[str, set[ServiceName]] = {}
         # A cache of the remote services that are known to have no usable stand-in.
         self.barren: set[ServiceName] = set()
@@ -205,7 +214,10 @@ class Failovers(Store):
         return record is not None and not record.is_removed
 
     def relink(self, name: str, record: SyncRecord | None) -> None:
-        """Update the links after a link's report or end. None removes its record."""
+        """Update the links after a link has reported or ended.
+
+        A ``record`` of None removes the link's record.
+        """
         if record is None:
             del self.records[name]
         else:
@@ -223,7 +235,10 @@ class Failovers(Store):
         return (there for there, services in self.links if matches(services, name))
 
     def spelled(self, name: str) -> set[ServiceName]:
-        """Return the plain names of remote services that match, ignoring case."""
+        """Return the matching remote services' names, without ``@DATACENTER``.
+
+        The match ignores letter case.
+        """
         return set(map(plain_name, self.sources.get(name.lower(), ())))
 
     def add_source(self, name: ServiceName) -> None:
@@ -245,8 +260,8 @@ class Failovers(Store):
 def _in_order(records: Mapping[str, SyncRecord]) -> list[tuple[str, tuple[str, ...]]]:
     """Return each link's datacenter and failover services, most preferred first.
 
-    The operator's order decides, but silent links move back, and links that have ended
-    or lost their source come last.
+    The operator's order decides, but links that have stopped reporting rank lower, and
+    links that have ended or cannot read their source rank last.
     """
     now_ms = max([one.at_ms for one in records.values() if one.term], default=0)
 

@@ -1,13 +1,15 @@
-"""The addresses at which a service was lost, or has left during a drain. Pure.
+"""Vacated addresses: where an instance was lost, or ended while it was drained.
 
-Another datacenter may use the same private address, but a call to it would arrive here.
-So no failover uses a vacated address. Tombstones cannot replace this store: they are
-keyed by id, and end after a day even if the outage goes on.
+Another datacenter may use the same private address, but a call to that address would
+arrive in this datacenter. Therefore no failover uses a vacated address. Tombstones
+cannot replace this store: they are keyed by id, and expire after a day even if the
+outage continues.
 
-1. The last instance that has ended at an address decides. A record stays while a new
-   instance is there, so registrations do no work for this store.
-2. The end of a drain frees its address, unless the instance was also lost.
-3. A record ends after a day, but gets another day while a failover depends on it.
+1. The last instance that ended at an address decides whether the address is vacated.
+   The record stays even when a new instance registers there, so that registering never
+   has to update this store.
+2. Ending a drain removes the address's record, unless the instance was also lost.
+3. A record expires after a day, but is renewed while a failover depends on it.
 4. A full store drops its oldest record.
 """
 
@@ -46,7 +48,7 @@ class VacatedAddresses(Store):
         self._frozen: dict[str, frozenset[Address]] = {}
 
     def of(self, name: str) -> frozenset[Address]:
-        """Return the addresses of a service: the same object until they change."""
+        """Return a service's vacated addresses, as a set cached until they change."""
         if name in self._by_service and name not in self._frozen:
             self._frozen[name] = frozenset(self._by_service[name])
         return self._frozen.get(name, _NONE)
@@ -72,7 +74,7 @@ class VacatedAddresses(Store):
             self.services_at.remove(key[1:], key[0])
 
     def follow_undrain(self, key: Key) -> None:
-        """Free an address whose drain has ended, unless its instance was lost."""
+        """Remove an undrained address's record, unless its instance was lost."""
         _, is_lost = self.entries.get(key, (0, False))
         if not is_lost:
             self.drop(key)

@@ -1,1 +1,1 @@
-"""What the catalog stores about instances, their checks and their machines. Pure."""
+"""What the catalog stores about instances, their checks and their machines."""

@@ -1,4 +1,4 @@
-"""What operators and services have taken off the lists on purpose. Pure."""
+"""Drains and maintenance: instances that were taken out of service on purpose."""
 
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ class Drains(Store):
         return key in self.entries
 
     def all(self) -> list[tuple[Key, Drain]]:
-        """Return all drains, oldest first; a copy."""
+        """Return a new list of all drains, oldest first."""
         return list(self.entries.items())
 
     def sections(self) -> Iterator[Section]:

@@ -1,17 +1,22 @@
-"""Which instance of a service leads, as readers see it. Pure; schema 12.
+"""Shows readers which instance is a service's elected leader (since schema 12).
 
-The lock ``leader:SERVICE`` decides that (see ``registry.coordination.locks``). The
-catalog only shows its holder, with the tag ``leader``.
+The leader is the holder of the lock ``leader:SERVICE`` (see
+``registry.coordination.locks``). The catalog only marks that instance with the tag
+``leader``.
 
-1. A service holds elections from its first leader on. That ends when it has neither a
-   leader nor an instance, or when an operator dismisses the missing leader. If the
-   service is down then, the record of its outage keeps the election for its return.
-2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
-3. An election claims the DNS name of the tag, and no other name. The token of its
-   leader may be blocked from that name, as if it had registered the tag.
-4. The leader represents its address, so that lists and events show the tag.
-5. Since schema 13, a lead ends when its id registers at another address. The holder
-   may still work at the former one, and the process at the new one has no lock.
+1. A service has an election record from the time of its first leader. The record ends
+   when the service has neither a leader nor an instance, or when an operator dismisses
+   the warning about the missing leader. If the service is down when the record ends,
+   its outage record keeps the election until the service comes back.
+2. While the election record exists, only the leader has the tag. Instances that put the
+   tag into their own registration are shown without it.
+3. An election claims only the DNS name ``leader.SERVICE``. The leader may be blocked
+   from that name, depending on its token, just as if it had registered the tag itself.
+4. If several instances share the leader's address, the leader is the one shown for that
+   address, so that lists and events show the tag.
+5. Since schema 13, an instance loses the leadership when its id is registered at
+   another address. The lock's holder may still be running at the old address, and the
+   process at the new address has no lock.
 """
 
 import msgspec
@@ -32,20 +37,20 @@ ELECTED, VACANT = "leader:elected", "leader:none"
 class Election(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The leader of a service, or its last one."""
+    """The current leader of a service, or its last leader if it has none now."""
 
     service_id: ServiceId
     address: str
-    # Wall time at which the lead began or ended, for people; 0: not known.
+    # The wall time at which the leadership began or ended, for display; 0 if unknown.
     since_ms: int
     # Not empty if the leader is blocked from the DNS name ``leader.SERVICE``, because
     # another service had that name first. The block lasts until the next election.
     bars: tuple[Bar, ...] = ()
-    # How the lead ended. None while ``service_id`` is still the leader.
+    # How the leadership ended. None while ``service_id`` is still the leader.
     end: LockEnd | None = None
 
     def is_led_by(self, ids: tuple[str, ...]) -> bool:
-        """True if one of these registrations leads."""
+        """True if one of these registrations is the current leader."""
         return self.end is None and self.service_id in ids
 
     def shown(self, registration: Registration, ids: tuple[str, ...]) -> Registration:
@@ -73,7 +78,8 @@ class Elections(Store):
         self.entries: dict[ServiceName, Election] = {}
         self.get = getter(self.entries)
         # The services whose leader the current command has moved to another address.
-        # That leader loses its lead, as the process at the new address holds no lock.
+        # Such a leader loses the leadership, because the process at the new address
+        # holds no lock.
         self.moved: list[tuple[ServiceName, When]] = []
         self.concerns_while = self.entries
 
@@ -103,7 +109,8 @@ class Elections(Store):
     def may_have_own_tags(self, name: ServiceName) -> bool:
         """True if an instance of the service may have registered with the leader tag.
 
-        False is always certain. Call this only for a service without an election.
+        True may be a false positive, but False is always correct. Call this only for a
+        service without an election.
         """
         return self._claims.is_registered(name, LEADER) or name in self._claims.barred
 

@@ -1,7 +1,8 @@
-"""The memory of the parts of registrations, for ``quotas.memory_model``. Pure.
+"""Estimates the memory of registrations' metadata, tags, annotations and checks.
 
-A registration's size in the log does not show it: 64 short metadata values take eight
-times their size. No command reads these numbers, so they need no schema.
+``quotas.memory_model`` uses these estimates. A registration's encoded size in the log
+is a poor guide: 64 short metadata values take eight times as much memory. No command
+handler reads these numbers, so changing them needs no new schema.
 """
 
 from collections.abc import Hashable

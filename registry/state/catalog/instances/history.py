@@ -1,12 +1,14 @@
-"""The history of each service: the last transitions of its instances. Pure.
+"""The history of each service: the latest state transitions of its instances.
 
-It is the same on every replica. The oldest transitions are dropped, of each service and
-of all together. A history outlives its service, so that it can explain an empty list.
+The history is the same on every replica. It is limited per service and in total, and
+the oldest transitions are dropped first. A history outlives its service, so that it can
+explain why the service lists no instance.
 
-``before`` and ``after`` show what a transition is about: a status is written as it is,
-a breaker's state as ``breaker:open``, a service's policy as ``policy:set``, and its
-election as ``leader:elected``. The last two belong to the whole service, so their id
-and host are empty. Readers take the last line of an address for its status.
+A transition's ``before`` and ``after`` also show what it is about. An instance's status
+has no prefix. The other kinds look like ``breaker:open``, ``policy:set`` and
+``leader:elected``. Transitions of policies and elections belong to the whole service,
+so their id and host are empty. Readers treat the last transition of an address as that
+address's status.
 """
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
@@ -61,7 +63,7 @@ class History:
         self.add_all(((name, transition),))
 
     def add_all(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
-        """Add transitions with their services, one after the other."""
+        """Add (service name, transition) pairs, in order."""
         entries, by_service, number = self.entries, self._by_service, self._next
         max_in_all, max_of_service = self.max_in_all, self.max_of_service
         for entry in added:
@@ -108,8 +110,8 @@ class History:
     ) -> list[tuple[ServiceName, Transition]]:
         """Return the last transitions with their services, newest first.
 
-        If ``names`` is given, only those services count. Otherwise our own services
-        count, and those of ``datacenters``.
+        If ``names`` is given, only those services count. Otherwise all local services
+        count, and the remote services of ``datacenters``.
         """
         if names is None:
             lines = reversed(self.entries.values())
@@ -180,7 +182,7 @@ class Histories(Store):
         return self.own.names() + self.remote.names()
 
     def has_had_instances(self) -> bool:
-        """True if the history has a line about an instance of our own."""
+        """True if the history has a transition of an instance in this datacenter."""
         return any(line.host for _, line in self.own.entries.values())
 
     def _load(self, name: ServiceName, line: Transition) -> None:

@@ -1,7 +1,8 @@
-"""The registrations, their instances and services, and the indexes of these. Pure.
+"""Stores registrations, instances and services, with their indexes.
 
-``State`` decides what an instance shows, as that depends on several stores. This store
-keeps the result ready for readers, and does not know the stand-ins of failovers.
+The status that readers see for an instance depends on several stores, so ``State``
+computes it. This store only keeps the result ready for readers. It knows nothing about
+the remote instances that are listed during a failover.
 """
 
 from collections.abc import Iterable
@@ -33,8 +34,8 @@ from registry.state.catalog.store import Store, free, getter
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import is_remote
 
-# How many renewals of a service may wait for its next reader to apply them. Applying
-# that many takes a millisecond or two.
+# Lease renewals are copied into a service's instances lazily, at the next read. Once
+# more than this many are pending, they are copied at once, which takes 1 or 2 ms.
 MAX_UNSHOWN = 1_000
 
 
@@ -51,8 +52,8 @@ class Instances(Store):
         self._machines, self._results, self._breakers = machines, results, breakers
         # Each registration with its last renewal.
         self.leases: dict[ServiceId, Lease] = {}
-        # For each address, the instance that represents it. Further instances at the
-        # address are in the service's ``crowds``.
+        # Maps each address to the instance that is shown for it. If an address has
+        # several instances, all of them are in the service's ``crowds``.
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, StoredService] = {}
         # Looks up the stored service by name. Heartbeats are copied into its instances
@@ -115,7 +116,7 @@ class Instances(Store):
         return None if member is None else member[0]
 
     def slot_of(self, registration: Registration) -> Slot:
-        """Return the slot of a present registration."""
+        """Return the stored instance record (slot) of an existing registration."""
         slot = self.slot(instance_key(registration))
         assert slot is not None
         return slot
@@ -164,7 +165,7 @@ class Instances(Store):
         return self.of_slots(self.slots_on(names))
 
     def newest_lease(self, slot: Slot) -> Lease:
-        """Return the lease of a present instance's newest registration."""
+        """Return the lease of an existing instance's newest registration."""
         return self.leases[slot.ids[-1]]
 
     def is_healthy_unprobed(self, key: InstanceKey) -> bool:
@@ -222,7 +223,7 @@ class Instances(Store):
         return service.shown[key].status is Status.HEALTHY
 
     def shown(self, service: StoredService, key: Key) -> Instance | None:
-        """Return an address's representative, with the time of its last renewal."""
+        """Return the instance shown for an address, with its latest renewal time."""
         if service.renewed and (slot := self.slots.get(key)) is not None:
             self._show_renewals_of(service, slot)
         return service.shown.get(key)
@@ -234,7 +235,7 @@ class Instances(Store):
                 self._show_renewal(service, self.leases[service_id])
 
     def note_renewal(self, registration: Registration) -> None:
-        """Note a heartbeat, or a report that changes no status, for the next reader."""
+        """Record a lease renewal. It is copied into the instance at the next read."""
         service = self.services.get(registration.name)
         if service is None:  # A machine's record belongs to no service.
             return
@@ -280,7 +281,10 @@ class Instances(Store):
         )
 
     def put(self, slot: Slot, instance: Instance) -> Instance | None:
-        """Add or replace an instance of a present service; return the replaced one."""
+        """Add or replace an instance of an existing service.
+
+        Return the old instance.
+        """
         key = slot.key
         service, representative = self.services[key[0]], self.slots.get(key)
         crowd = service.crowds.get(key) if service.crowds else None
@@ -338,7 +342,7 @@ class Instances(Store):
     def represent(
         self, service: StoredService, slot: Slot, shown: Instance
     ) -> Instance | None:
-        """Make an instance the representative of its address; return the former one."""
+        """Make this the instance shown for its address. Return the previous one."""
         key = slot.key
         former = service.shown.get(key)
         was_healthy = former is not None and former.status is Status.HEALTHY

@@ -1,4 +1,7 @@
-"""Begins and ends the lead of an instance. Pure; the rules are in ``elections``."""
+"""Makes an instance its service's leader, and ends that.
+
+``elections`` has the rules.
+"""
 
 from msgspec.structs import replace
 
@@ -40,15 +43,15 @@ def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
     election = replace(state.elections.entries[name], end=end, since_ms=when.at_ms)
     lease = state.leases.get(election.service_id)
     leader = lease and lease.registration.name == name and lease.registration
-    # Under these older rules, the leader may have changed its address since its
-    # election. Record its current address.
+    # Before schema 13, the leader may have changed its address since its election.
+    # Record its current address.
     if leader and not state.rules.lead_stays_at_address:
         election = replace(election, address=host_port(leader.host, leader.port))
     state.elections.put(name, election, when.position)
     if leader:
         state.show(state.instances.slot_of(leader), when)
         state.relist(when)
-    # A restore has no wall time, so it cannot be written to the history.
+    # A restore has no wall time, so a leadership that it ends gets no history entry.
     if end is not LockEnd.RESTORED:
         cause = lead_ended(election.address, end)
         state.history.note((name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause)

@@ -1,19 +1,22 @@
-"""Machines: their records, and the instances that these take off the lists. Pure.
+"""The records of machines, and how an unhealthy machine unlists its instances.
 
-A record of a machine is a separate registration of no service. So it has checks,
-results and a maintenance by the same commands as an instance has, and the leader probes
-it in the same way. It never expires, and leaves no tombstone and no history.
+A machine's record is stored as a registration that belongs to no service. It therefore
+gets checks, check results and maintenance through the same commands as an instance, and
+the leader probes it in the same way. It never expires, and leaves no tombstone and no
+history. Its fields are used as follows:
 
     name         NO_SERVICE
     machine      the machine's name, then its addresses
-    host         its main address, at which its checks aim by default
-    tags         the services that its writer may register: names, or prefixes with `*`
-    service_id   follows from the machine's name and those services: see ``record_id``
+    host         the machine's main address, which its checks probe by default
+    tags         the services that the writer's token may register: names, or
+                 prefixes with `*`
+    service_id   derived from the machine's name and those services: see ``record_id``
 
-So a machine has one record for each set of permissions, and no writer affects services
-that it may not register. While a record is not healthy, it takes an instance of those
-services off the lists if the instance's ``machine``, or else its host, is one of the
-record's names.
+A machine thus has one record for each set of permissions, and no writer can affect
+services that it may not register. While a record is not healthy, it unlists the
+instances of the services in its ``tags`` that run on the machine. An instance runs on
+the machine if its ``machine`` field, or else its host, matches one of the record's
+names.
 """
 
 import hashlib
@@ -28,7 +31,7 @@ from registry.state.catalog.records import Slot, instance_key
 from registry.state.catalog.store import Store, free
 from registry.support.names.prefix_patterns import matches
 
-# No id of an instance has a slash.
+# This prefix cannot collide with an instance's id, which never contains a slash.
 RECORD_PREFIX = "machine/"
 _DIGEST_CHARS = 24
 
@@ -53,12 +56,12 @@ def _record_id(name: str, services: tuple[str, ...]) -> ServiceId:
 
 
 def names_of(registration: Registration) -> Iterable[str]:
-    """Return the names and addresses of a registration's machine, for comparing."""
+    """Return the normalized names and addresses of a registration's machine."""
     return dict.fromkeys(map(host_value, registration.machine or (registration.host,)))
 
 
 def site_of(registration: Registration) -> str:
-    """Return where an instance runs: its host, or for a copy its machine, if known."""
+    """Return a copy's machine name if it has one, and otherwise the instance's host."""
     is_local = registration.copy is not None and registration.machine
     return registration.machine[0] if is_local else registration.host
 
@@ -66,9 +69,9 @@ def site_of(registration: Registration) -> str:
 def reach_of(record: Instance) -> Iterable[str]:
     """Return the machine names whose instances this record affects.
 
-    A healthy record without checks only describes its machine, and applies under its
-    own name alone. So thousands of machines may share one address, and a write to one
-    of them does not affect the others.
+    A healthy record without checks only describes its machine, so it applies only under
+    the machine's name, not under its addresses. That lets thousands of machines share
+    one address without a write to one machine affecting the others.
     """
     if record.results or record.status is not Status.HEALTHY:
         return names_of(record.registration)
@@ -76,7 +79,7 @@ def reach_of(record: Instance) -> Iterable[str]:
 
 
 class _KeysByName:
-    """Keys under the names of machines. A name without keys has no entry."""
+    """Maps machine names to instance keys. A name without keys has no entry."""
 
     __slots__ = ("entries",)
 
@@ -115,12 +118,12 @@ class Machines(Store):
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
-        # The records by the machine names whose instances they affect. For some records
-        # that is only the first name; see ``reach_of``.
+        # Maps a machine name to the records that affect its instances. Some records are
+        # indexed only under their first name; see ``reach_of``.
         self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
-        # The instances whose registration has a ``machine``, by that machine's names.
+        # Maps a machine name to the instances whose ``machine`` field has that name.
         # Instances without that field are matched to a machine by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries

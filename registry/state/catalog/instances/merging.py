@@ -1,16 +1,18 @@
-"""One address is one instance, in however many spellings it was registered. Pure.
+"""Merges instances that were registered under different spellings of one address.
 
-Before schema 6 the catalog compared texts: ``fd00::a`` and ``fd00:0::a`` were two
-instances of a service, and got twice the calls. Since then only canonical hosts are
-added. What was there before is moved by the log (``Respell``).
+Before schema 6, the catalog compared hosts as text. ``fd00::a`` and ``fd00:0::a`` were
+two instances of a service, so that address got twice the calls. Since schema 6, hosts
+are stored in canonical form, and ``Respell`` commands move the older instances.
 
-Nothing that was acknowledged is lost when two instances merge:
+No acknowledged write is lost when two instances merge:
 
-- All registrations stand behind the one instance, with their ids and leases. Beyond the
-  limit, those that have expired end first, then the oldest, as if displaced.
-- It is listed if one of the two was, and gets the status and the breaker of that one.
-- What an operator ordered for one spelling holds for the address: a drain, a breaker
-  that was forced open or closed.
+- The merged instance has the registrations of both, with their ids and leases. If that
+  exceeds the limit per instance, the expired registrations are displaced first, then
+  the oldest.
+- The merged instance is listed if either instance was listed, and gets the status and
+  the breaker of the listed one.
+- A drain, or a breaker that an operator forced open or closed, carries over from either
+  spelling to the merged instance.
 """
 
 from msgspec.structs import replace
@@ -50,7 +52,7 @@ def respell(state: State, key: Key, when: When) -> bool:
         state.show(merged, when)
         state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
         if len(state.instances.slots_at(target)) > 1:
-            # The other instances there get the drain and the breaker.
+            # Apply the drain and the breaker to the other instances at that address.
             state.refresh(target, when)
     else:
         state.changes.addresses.append(key)
@@ -59,7 +61,7 @@ def respell(state: State, key: Key, when: When) -> bool:
 
 
 def _move_drain(state: State, key: Key, target: Key) -> None:
-    """If both keys have a drain, the newer drain stays."""
+    """Move a drain to ``target``. If both keys have a drain, the newer one wins."""
     drain, other = state.drains.entries.pop(key, None), state.drains.get(target)
     if drain is not None and (other is None or other.position < drain.position):
         state.drains.entries[target] = drain

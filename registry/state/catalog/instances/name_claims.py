@@ -1,28 +1,31 @@
-"""Which service had a name first, where one name can reach several. Pure; schema 12.
+"""Tracks which service first used an ambiguous name (since schema 12).
 
-Our own API tells all services apart, but other protocols do not:
+In the native API, each name means one service. In other protocols, one name can match
+several services:
 
     spellings   DNS, Consul, Eureka and xDS ignore letter case: `Shop` is `shop`
     DNS names   `primary.db` is a service of that name, or the tag `primary` of `db`
     ports       to xDS, `shop:80` is a service of that name, or `shop`
 
-1. A registration claims the spelling of its service, and a DNS name for each tag. A
-   name with a dot is also claimed in DNS, and one that ends like a port in xDS. An
-   instance of Eureka also claims the spellings of its application and VIP addresses.
-2. Claims of different services on one name are rivals. The earlier claim is senior.
-   Claims from before schema 12 are all equally old.
-3. A registration whose token may not register a senior rival is *blocked* from the
-   name. It does not get the claim, and readers of that name leave the registration out.
-   The block (a ``Bar``) is part of the registration, so it lasts until the client
-   registers again.
-4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
-   tag that moves to another instance, would hand the name to the next service.
-5. The copies of another datacenter claim nothing. In a failover, they are blocked from
-   each name that only a rival has here, as their token is not known. These blocks are
-   derived, so they begin and end with the claims.
+1. A registration *claims* its service's name, in any letter case, and a DNS name for
+   each of its tags. A service name with a dot is also claimed as a DNS name, and a name
+   that ends in `:PORT` is also claimed in xDS. A Eureka instance also claims its
+   application name and its VIP addresses.
+2. Claims of different services on the same name are *rivals*. The earlier claim is
+   *senior*. Claims from before schema 12 are all equally old.
+3. A registration is *blocked* from a name if its token may not register the service
+   with the senior claim. The registration does not get the claim, and lookups of that
+   name do not return it. The block (a ``Bar``) is part of the registration, so it lasts
+   until the client registers again.
+4. A claim outlives its last registration until a ``Forget`` command removes it.
+   Otherwise a restart, or a tag that moves to another instance, would hand the name to
+   a rival service.
+5. Copies from another datacenter claim nothing. Their token is unknown, so in a
+   failover they are blocked from each name that only other local services have claimed.
+   These blocks are not stored, so they begin and end with those claims.
 6. An election in `db` claims `leader.db`, even while there is no leader.
-7. A client of Consul or Eureka that may not discover the senior service still gets the
-   blocked service.
+7. If a Consul or Eureka client has no permission to discover the senior service, its
+   lookup of the name returns the blocked service instead.
 """
 
 import re
@@ -111,12 +114,14 @@ class NameClaims(Store):
         # service has a limit, so that a service that keeps changing its tags cannot
         # evict the claims of others.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # For each claim in ``since``, counts the claims that would compete with it,
-        # whether they exist or not. A new claim looks here to learn that it is not the
-        # first, because ``_rivals`` does not find every competitor. For example, it
-        # finds `shop` from `shop:80`, but not `shop:80` from `shop`.
+        # For each claim in ``since``, this counts every (service, tag) that could
+        # compete with it, whether or not that claim exists. A new claim is looked up
+        # here to see whether an earlier rival exists. That is needed because
+        # ``_rivals`` does not find every rival: it finds `shop` from `shop:80`, but not
+        # `shop:80` from `shop`.
         self._contested: Counter[tuple[str, str]] = Counter()
-        # The names in ``counts`` that have a capital letter, by their lower case.
+        # Maps a lower-case name to its spellings in ``counts`` that have a capital
+        # letter.
         self._capitalized: Groups[str, ServiceName] = Groups()
         # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
@@ -129,7 +134,7 @@ class NameClaims(Store):
         self.changed: set[str] = set()
 
     def is_registered(self, name: str, tag: str) -> bool:
-        """True if a present registration has this claim."""
+        """True if a current registration has this claim."""
         return bool(self.counts.get(name, {}).get(tag))
 
     def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
@@ -182,9 +187,9 @@ class NameClaims(Store):
     def stand_in_bars(
         self, name: ServiceName, copy: Registration | None = None
     ) -> tuple[Bar, ...]:
-        """Return the names from which one stand-in, or all of them, are blocked.
+        """Return the names that ``copy`` (or, if None, any stand-in) is blocked from.
 
-        DNS names with a dot have a stricter rule: ``is_free_for``.
+        DNS names with a dot are not covered. ``is_free_for`` has their stricter rule.
         """
         words = _eureka_names(copy) if copy and copy.annotations else ""
         return tuple(
@@ -211,7 +216,7 @@ class NameClaims(Store):
             services[plain_name(registration.name)] += 1
 
     def add_claims(self, claims: Iterable[Claim], position: int) -> None:
-        """Count claims, which need not be those of a registration."""
+        """Add one user to each claim. The user may be a registration or an election."""
         for name, tag in claims:
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
@@ -244,7 +249,7 @@ class NameClaims(Store):
         return True
 
     def remove(self, registration: Registration, position: int) -> None:
-        """Take back the claims of a registration that was added."""
+        """Release the claims of a registration that was added."""
         if registration.bars:
             _count_down(self.barred, registration.name)
         if claims := claims_of(registration):
@@ -256,7 +261,7 @@ class NameClaims(Store):
                 del self.of_copies[other]
 
     def remove_claims(self, claims: Iterable[Claim], position: int) -> None:
-        """Take back claims that were added."""
+        """Release claims that were added with ``add_claims``."""
         for claim in claims:
             name, tag = claim
             counts = self.counts[name]
@@ -278,7 +283,7 @@ class NameClaims(Store):
         self._end(next(iter(self.left)))
 
     def oldest(self) -> int:
-        """Return the position of the oldest claim without a registration; 0: none."""
+        """Return the position at which the oldest unused claim became unused, or 0."""
         return next(iter(self.left.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
@@ -289,7 +294,10 @@ class NameClaims(Store):
             self.drop_oldest()
 
     def _load_left(self, claim: Claim, position: int) -> None:
-        """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
+        """Load one entry of ``left`` from a snapshot. Raises ValueError.
+
+        All leases must have been loaded first.
+        """
         name, tag = claim = ServiceName(intern(claim[0])), intern(claim[1])
         counts = self.counts.get(name) or self._open(name)
         if tag in counts:
@@ -394,8 +402,8 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
         found.append((dotted[cut + 1 :], dotted[:cut]))
     if srv := _SRV_NAME.fullmatch(dotted):
         found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
-    # Leave out services whose names differ only in letter case. The claim on the
-    # spelling settles their conflict.
+    # Leave out services whose names differ only in letter case. Their conflict is
+    # already settled by the SPELLING claim.
     return [reading for reading in found if reading[0] != lower]
 
 

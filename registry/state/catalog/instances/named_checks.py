@@ -1,14 +1,16 @@
-"""The results of a registration's named checks, and what they mean for readers. Pure.
+"""The results of a registration's named checks, and the status that follows from them.
 
-    probed     the leader's monitor judges each check, and stores its result together
-               with the status of the instance that follows from all of them.
-    reported   the service sends the result, and it holds for the check's TTL.
+There are two kinds of named check:
 
-Reported results never change the status that the monitor gave. They only override it
-for readers, as a drain does. So a passing probe cannot undo a report, and a report
-cannot undo a failed probe.
+    probed     The leader's health monitor probes the check. It stores the result
+               together with the instance's status, which it derives from all probes.
+    reported   The service sends the result, which is valid for the check's TTL.
 
-Invariant: a registration has one result for each of its named checks, in their order.
+A reported result never changes the status that the monitor has stored. It only
+overrides the status that readers see, as a drain does. A passing probe therefore cannot
+undo a report, and a report cannot undo a failed probe.
+
+Invariant: a registration has one result for each named check, in the same order.
 """
 
 from collections.abc import Iterable, Iterator
@@ -47,7 +49,8 @@ class MarkedResult(CheckResult, frozen=True, gc=False):
     The catalog uses the same text as a placeholder until a check's first report. Since
     schema 12, ``is_own_note`` tells a real report from that placeholder.
 
-    Other results lack the field, so they are stored as older versions read them.
+    Plain ``CheckResult`` objects lack this field, so that older versions can still read
+    them.
     """
 
     is_own_note: bool = False
@@ -213,7 +216,7 @@ def is_repeated(
 def shown_status(
     slot: Slot, registration: Registration, results: Results
 ) -> tuple[Status, str, int]:
-    """Return the status of an instance as readers see it, its cause and its time."""
+    """Return the status that readers see, its cause, and the time when it began."""
     if slot.status is Status.UNHEALTHY:
         return slot.status, slot.cause, slot.since_ms
     cause, since_ms = slot.cause, slot.since_ms
@@ -243,7 +246,7 @@ def shown_status(
 
 
 class CheckResults(Store):
-    """The results of all registrations with named checks, also by the id of a check.
+    """The results of all named checks, by registration and by check id.
 
     Invariant: ``_owners`` is an index of ``entries``, and is rebuilt after a restore
     (I8).
@@ -261,8 +264,8 @@ class CheckResults(Store):
     def bodies_of(self, service_id: str) -> Bodies:
         """Return the start of the response bodies of a registration's failing checks.
 
-        Each pair is the id of a check (empty if it has none) and a text. The text
-        comes from the service: it belongs in no cause, event or log.
+        Each pair is the id of a check (empty if it has none) and a text. The text comes
+        from the service, so it must never be copied into a cause, an event or a log.
         """
         return self.bodies.get(ServiceId(service_id), ())
 
@@ -271,7 +274,7 @@ class CheckResults(Store):
         return reversed(self._owners.get(check_id, {}))
 
     def add(self, service_id: ServiceId, results: Results) -> None:
-        """Add the results of a registration that has none here."""
+        """Add the results of a registration that has no stored results yet."""
         self.entries[service_id] = results
         for result in results:
             self._owners.setdefault(result.check_id, {})[service_id] = None
@@ -284,7 +287,7 @@ class CheckResults(Store):
         self.add(service_id, tuple(results))
 
     def update(self, service_id: ServiceId, results: Results) -> None:
-        """Replace the results of a registration by others of the same checks."""
+        """Replace a registration's results with new results for the same checks."""
         self.entries[service_id] = results
 
     def drop(self, service_id: ServiceId) -> None:
@@ -337,7 +340,7 @@ class CheckResults(Store):
     def take_findings(
         self, registration: Registration, command: SetStatus, when: When
     ) -> bool:
-        """Store what the probes of named checks found; True if that is a change."""
+        """Store the probe results of named checks. Return True if any has changed."""
         former = self.entries.get(registration.service_id)
         if former is None:
             return False

@@ -1,13 +1,15 @@
-"""Applies the registrations of new instances in one log entry as a batch. Pure.
+"""A fast path that applies a log entry's registrations of new instances as a batch.
 
-Most registrations are of this kind: the catalog does not know the id, the service has
-no instance or drain at the address yet, and there is room. ``handlers.register`` needs
-thirty calls to find that out and to store one. Here the maps are looked up once for all
-of them, and the indexes, the history and the events get them together.
+Most registrations are of this kind: the id is unknown, the service has no instance or
+drain at the address yet, and no limit is reached. ``handlers.register`` makes thirty
+function calls to find that out and to store one registration. This module looks up the
+state's maps once per batch, and updates the indexes, the history and the events in
+bulk.
 
-State and outcomes must be exactly those of ``handlers.register`` (I1), since replicas
-of other versions have only that path. Any registration that is not clearly new is left
-to that handler, and so is one that a store affects: see ``Store.concerns``.
+The resulting state and outcomes must be exactly those of ``handlers.register``
+(invariant I1), because replicas that run other versions have only that path. A
+registration is left to that handler if it is not clearly new, or if another store, such
+as the drains, affects it (see ``Store.concerns``).
 """
 
 from itertools import compress
@@ -110,7 +112,8 @@ def register_new(
 ) -> list[bytes]:
     """Apply the commands from ``first`` on, as long as they register new instances.
 
-    ``position`` is that of the entry's first command. Returns their encoded outcomes.
+    ``position`` is the log position of the entry's first command. Returns the encoded
+    outcomes of the commands that were applied.
     """
     leases, slots, services = state.leases, state.slots, state.services
     gone, ended = state.tombstones.gone.entries, state.tombstones.ended.entries
@@ -122,8 +125,8 @@ def register_new(
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
     # Some stores, such as the drains, can affect a new instance and so rule out this
-    # fast path. An empty store cannot, so only the others are asked. Usually all are
-    # empty, and this batch adds nothing to them.
+    # fast path. Only non-empty stores need to be asked. Usually all are empty, and they
+    # stay empty during this batch.
     maps = state.concerned_while
     stores = [*compress(state.concerned, maps)] if any(maps) else ()
     position += first

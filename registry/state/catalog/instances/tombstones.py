@@ -1,9 +1,12 @@
-"""Tombstones: what the catalog remembers of registrations that ended. Pure.
+"""Tombstones: what the catalog remembers of registrations that have ended.
 
-There are two lists. ``gone`` has the registrations that a heartbeat can revive: they
-expired or, since schema 9, lost their address. ``ended`` only serves queries, such as
-`registry why`. Both lists are bounded by number and bytes, and drop the oldest first.
-The leader ends tombstones by age (``Forget``), since only its clock is monotonic.
+There are two lists. ``gone`` has the registrations that a heartbeat can revive: those
+that expired or, since schema 9, lost their address to another service. ``ended`` has
+all others, and only serves queries such as `registry why`. Each list is limited in
+entries and in bytes, and drops its oldest entries first.
+
+The leader removes old tombstones with ``Forget`` commands. The catalog cannot do that
+by itself, because the wall times in the log are not monotonic.
 """
 
 from collections import OrderedDict
@@ -26,8 +29,8 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free, getter
 from registry.support.names.addresses import canonical_host
 
-# How many ended registrations of each list are searched for an address: this takes some
-# milliseconds.
+# A search for an address examines at most this many of the newest tombstones in each
+# list. That takes a few milliseconds.
 MAX_LOOKED_AT = 10_000
 
 
@@ -103,8 +106,8 @@ class GoneList:
         self.size_bytes = 0
         self.footprint = Footprint()
         self.substitutes = Substitutes()
-        # The registrations that lost their address to another service, by the ids of
-        # their TTL checks.
+        # Maps the id of a TTL check to the registrations that have this check and lost
+        # their address to another service.
         self.by_check: dict[str, dict[ServiceId, None]] = {}
 
     def __len__(self) -> int:
@@ -117,7 +120,7 @@ class GoneList:
         return 0
 
     def add(self, gone: Gone) -> None:
-        """Add the newest tombstone regardless of the limits, as a snapshot needs it."""
+        """Add the newest tombstone without enforcing the limits, as for a restore."""
         self.entries[gone.registration.service_id] = gone
         self.size_bytes += gone.size_bytes
         self.footprint.count(gone.registration, 1)
@@ -170,7 +173,10 @@ class GoneList:
         self.add(replace(gone, registration=registration, position=position))
 
     def forget_before(self, position: int, max_count: int) -> int:
-        """Remove some tombstones from before a position; return how many."""
+        """Remove up to ``max_count`` tombstones older than ``position``.
+
+        Returns how many were removed.
+        """
         count = 0
         while count < max_count and self.entries and self.oldest() < position:
             self.drop_oldest()
@@ -219,7 +225,7 @@ class Tombstones(Store):
         return [gone.entries[i].registration for i in gone.by_check.get(check_id, ())]
 
     def latest(self) -> list[Gone]:
-        """Return the registrations that ended last, a bounded number; a copy."""
+        """Return the newest tombstones, at most MAX_LOOKED_AT from each list."""
         found: list[Gone] = []
         for gone_list in (self.gone, self.ended):
             found += islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)

@@ -1,1 +1,1 @@
-"""What the catalog stores about outages, callers, setbacks and expectations. Pure."""
+"""What the catalog stores about outages, callers, failures and expected sizes."""

@@ -1,4 +1,4 @@
-"""What the commands about callers and outages do to the catalog. Pure."""
+"""Handlers of the commands about callers and outages."""
 
 from msgspec.structs import replace
 
@@ -77,11 +77,11 @@ def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
 
 
 def outage_of(state: Stores, name: str) -> Outage | None:
-    """Return the record of a service; None: it lists an instance, or is unknown.
+    """Return a service's outage record; None if it lists an instance or is unknown.
 
     A service has no stored record if it has listed nothing since before schema 11, or
-    if the record was dropped. Then the record is derived from its history or from one
-    of its instances.
+    if the record was dropped. A record is then derived from the service's history or
+    from one of its instances.
     """
     service = state.instances.service(name)
     if service is not None and service.lists_any:
@@ -116,7 +116,7 @@ def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
 def counts_in_failover(state: Stores, name: str) -> bool:
     """True if empty lookups of a service are counted although it is failed over.
 
-    They are if the service has an outage record that no operator has dismissed.
+    That is the case if the service has an outage record that no operator has dismissed.
     """
     if name not in state.failovers.entries or not state.rules.misses_in_failover:
         return False

@@ -1,14 +1,17 @@
-"""Which caller asks for which service, and when it last did. Pure; schema 11.
+"""Records which caller looks up which service, and when it last did (since schema 11).
 
-Most callers ask all the time, and the log must not get a line for each of them again
-and again. So a replica marks such a dependency as *steady*, and from then on writes one
-*pulse* for all of them: "I have seen each of my steady dependencies since this time".
-When a caller stops, the replica writes its last time, without the mark.
+A (caller, service) pair is a *dependency*. Most callers make lookups all the time, and
+updating each dependency's time again and again would flood the log. Instead, a replica
+marks such a dependency as *steady*. From then on it writes a single *pulse* for all its
+steady dependencies, which means "I have seen each of them since this time". When a
+caller stops, the replica writes the time of its last lookup and removes the mark.
 
-1. The time that readers get is never later than the last time that a reporting replica
-   received a lookup from the caller, by that replica's wall clock.
-2. ``steady`` and ``pulses`` have the same replicas.
-3. ``entries`` is in the order of ``position``.
+Invariants:
+
+1. The "last seen" time that readers get is never later than the caller's last lookup at
+   a reporting replica, by that replica's wall clock.
+2. ``steady`` and ``pulses`` have the same replicas as keys.
+3. ``entries`` is ordered by ``position``.
 """
 
 from collections import OrderedDict
@@ -27,8 +30,8 @@ from registry.state.catalog.store import Section, Store, free, of_map
 
 # Used in place of a service's name when the client fetches all services.
 EVERYTHING = "*"
-# What a caller's name comes from. OTHERS is one shared entry for all callers of a
-# service that got no entry of their own because a limit was reached.
+# The ways in which a caller can be identified. OTHERS is one shared entry for all
+# callers of a service that got no entry of their own because a limit was reached.
 ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
 # ``Dependency.ways`` lists how a caller looks up a service. Since schema 12, an entry
@@ -70,7 +73,7 @@ class Callers(Store):
         return max(dependency.seen_ms, pulse.seen_ms if pulse else 0)
 
     def has_room(self, key: DependencyKey, *, is_unknown: bool) -> bool:
-        """True if no limit keeps this new dependency out."""
+        """True if the limits leave room for this new dependency."""
         limits = self.limits
         if len(self.entries) >= limits.dependencies:
             return False
@@ -79,7 +82,7 @@ class Callers(Store):
         return key[1] == OTHERS or not self.is_full(key[0])
 
     def is_full(self, service: str) -> bool:
-        """True if a service has as many named callers as it may have."""
+        """True if a service has reached its limit of individually recorded callers."""
         keys = self.of_service.get(service, ())
         return len(keys) - ((service, OTHERS, "") in keys) >= self.limits.callers
 

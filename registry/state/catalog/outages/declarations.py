@@ -1,7 +1,9 @@
-"""How many instances a service should have, and who looks after it. Pure; schema 12.
+"""How many instances a service should have, and who owns it (since schema 12).
 
-An operator's expectation holds until it is removed, and outranks the metadata. The
-metadata is read from the newest instances, and stored only when the last one leaves.
+The expected number (an *expectation*) comes from an operator or from the instances'
+metadata. An operator's expectation overrides the metadata, and stays until it is
+removed. The metadata is read from the service's newest instances on demand. Its value
+is stored only when the last instance ends.
 """
 
 import re
@@ -17,7 +19,7 @@ from registry.state.catalog.records import StoredService
 from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free, of_map
 
-# The keys of metadata.
+# The metadata keys for the expected number of instances, the owner and the runbook.
 EXPECT, OWNER, RUNBOOK = "registry-expect", "owner", "runbook"
 # How many of a service's newest instances are searched for a metadata key.
 MAX_SEARCHED = 5
@@ -74,7 +76,10 @@ class Expectations(Store):
     def of(
         self, name: ServiceName, service: StoredService | None
     ) -> Expectation | None:
-        """Return the expectation in force. ``service`` is None without instances."""
+        """Return the expectation in force.
+
+        ``service`` is None if it has no instance.
+        """
         if (own := self.by_operator.get(name)) is not None:
             return own
         if service is None or not service.shown:
@@ -116,7 +121,7 @@ def expected_in(value: MetadataValue | None) -> int | None:
 
 
 def wrong_expectation(service: StoredService) -> str | None:
-    """Return the value of ``EXPECT`` if it is ignored, as it is no valid number."""
+    """Return the ``EXPECT`` metadata value if it is not a valid number, else None."""
     value = _value(newest_of(service), EXPECT)
     return None if value is None or expected_in(value) is not None else str(value)
 

@@ -1,4 +1,4 @@
-"""Updates outages and setbacks after a change of an instance. Pure."""
+"""Updates a service's outage and failure records after one of its instances changed."""
 
 from itertools import islice
 
@@ -13,7 +13,8 @@ from registry.state.catalog.stores import Stores
 # address, to tell a restarted program from programs that share the address. It examines
 # at most this many, oldest first.
 SHARERS_LOOKED_AT = 16
-# The ways in which the catalog removes a dead instance that it has kept.
+# The causes with which the catalog finally removes a dead instance that it had kept as
+# unhealthy.
 _CLEARED = (CauseKind.UNHEALTHY_TOO_LONG, CauseKind.REPLACED)
 
 
@@ -27,7 +28,8 @@ def follow_outage(
     """Update a service's outage and its recent failures after a transition.
 
     ``before`` is the instance as it was, if its status has changed or it has ended.
-    ``alive_ms`` is the time of its last proof of life, or 0 if that is unknown.
+    ``alive_ms`` is the time of the instance's last heartbeat or passing check, or 0 if
+    that is unknown.
     """
     if MARK in service.name:  # A remote service is judged by its own datacenter.
         return

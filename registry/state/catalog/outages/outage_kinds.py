@@ -1,4 +1,4 @@
-"""The kinds of outages. Commands import this file, so it must stay cheap to load."""
+"""The kinds of outages. The CLI imports this file, so it must stay cheap to load."""
 
 from enum import StrEnum
 

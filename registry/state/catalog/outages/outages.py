@@ -1,18 +1,20 @@
-"""The services that list no instance, and which of them are down. Pure; schema 11.
+"""The services that list no instance, and which of them are down (since schema 11).
 
     up --its last listed instance goes--> idle --a failure, a miss--> down
                                             ^---a day without a miss---/ \\--> dismissed
 
-1. A name is in one of the three maps at most, and in none while it lists an instance.
-2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
-   a caller that keeps getting nothing. A copy that is only starting or ending has not
-   failed. Since schema 12 neither has a drained instance, however it ends, and a
-   service that may be empty is never down.
-3. Programs often turn unhealthy while they shut down. So if the last instance then
-   deregisters, and no caller has missed it, the service is idle again. Since schema
-   12 drained instances may remain.
-4. A full map drops its oldest record. Each has its own limit, so that finished jobs
-   cannot push out an outage or a dismissal.
+1. There is one map for each of the states idle, down and dismissed. A service is in at
+   most one map, and in none while it lists an instance.
+2. A *failure* is an instance that turns unhealthy, or ends without deregistering. A
+   *miss* is a caller whose lookups keep finding no instance. A sync's copy that is only
+   starting or stopping does not count as a failure. Since schema 12, a drained instance
+   never counts as a failure, no matter how it ends, and a service that is allowed to be
+   empty is never down.
+3. Programs often turn unhealthy while they shut down. Therefore, if the last unhealthy
+   instance deregisters and there was no miss, the service goes back from down to idle.
+   Since schema 12, that also happens if drained instances remain.
+4. A full map drops its oldest record. Each map has its own limit, so that the idle
+   records of finished jobs cannot push out an outage or a dismissal.
 """
 
 from collections import OrderedDict
@@ -42,7 +44,7 @@ from registry.support.names.addresses import host_port
 class Outage(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A time in which a service lists no instance."""
+    """A period in which a service lists no instance."""
 
     state: ServiceState
     # The log position at which the outage began. It also serves as the outage's id: a
@@ -82,7 +84,8 @@ class Outages(Store):
         }
         self._all: dict[str, Outage] = {}
         self.get = self._all.get
-        # The names in ``_all`` that have a capital letter, by their lower case.
+        # Maps a lower-case name to its spellings in ``_all`` that have a capital
+        # letter.
         self._by_lower: Groups[str, ServiceName] = Groups()
         # Schema 12: the owner and runbook from each service's last instance. A contact
         # ends with the service's record.
@@ -145,8 +148,8 @@ class Outages(Store):
         """Like ``follow``, for the end of an instance that was not drained.
 
         If the last unhealthy instance ends without deregistering, the service stays
-        down until it lists an instance again. That holds even if starting or drained
-        instances remain.
+        down until it lists an instance again, even if starting or drained instances
+        remain.
         """
         former, is_last = self._all.get(service.name), False
         if former is not None and former.reason is Reason.FAILING:
@@ -179,7 +182,7 @@ class Outages(Store):
             self.put(name, idle)
 
     def follow_excused(self, service: StoredService, line: Transition) -> None:
-        """Like ``follow``, for a service that may be empty, and lists nothing."""
+        """Like ``follow``, for a service that lists nothing but is allowed to."""
         former, idle = self._all.get(service.name), idle_since(line)
         if former is None or not former.position:
             self.put(service.name, idle)
@@ -187,7 +190,7 @@ class Outages(Store):
             self.put(service.name, replace(idle, position=former.position))
 
     def reconsider(self, service: StoredService, when: When) -> None:
-        """Begin the outage of an idle service that has an unhealthy instance."""
+        """Mark an idle service as down if it has an unhealthy instance."""
         former, ill = self._all.get(service.name), _first_ill(service)
         if former is not None and former.state is ServiceState.IDLE and ill is not None:
             address = host_port(ill.registration.host, ill.registration.port)
@@ -216,7 +219,7 @@ class Outages(Store):
             self.excuse(next(iter(self.down)))
 
     def popitem(self) -> None:
-        """Remove one record, for ``free``."""
+        """Remove one record, so that ``free`` can empty the store in small steps."""
         self.drop(ServiceName(next(reversed(self._all))))
 
     def sections(self) -> Iterator[Section]:
@@ -264,11 +267,11 @@ def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
 def _after(
     line: Transition, former: Outage | None, service: StoredService, *, is_last: bool
 ) -> Outage | None:
-    """Return the new record of a service that lists nothing, or None if it stays.
+    """Return the new record of a service that lists nothing, or None for no change.
 
-    ``is_last`` matters only if the service is down with the reason FAILING. That record
-    stays as it is until the last instance that keeps it failing is gone; ``is_last``
-    says that this has happened.
+    ``is_last`` matters only if the service is down with the reason FAILING. Such a
+    record does not change until the last failing instance is gone. ``is_last`` is True
+    once that has happened.
     """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # When a sync's copy fails to start, its status stays unhealthy and only its cause

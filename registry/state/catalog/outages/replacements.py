@@ -1,13 +1,14 @@
-"""Whether new instances have replaced a service's failing ones. Pure; schema 15.
+"""Tracks whether new instances have replaced a service's failed ones (since schema 15).
 
 A dead instance with a check stays registered for an hour after its lease has expired,
-because its check may pass again. The service must not be degraded for that long if
-other instances have taken its place.
+because its check may pass again. The service should not count as degraded for that long
+if other instances have taken the dead instance's place.
 
-So each failure opens a *shortfall*: the number of healthy instances that the service
-needs to be as large as before. The shortfall closes when the service has that many,
-and a later scale-down does not open it again. Only a dead instance is excused by that:
-its lease has expired, and its port is silent.
+To decide that, each failure opens a *shortfall*, which records how many healthy
+instances the service needs to be as large as before. The shortfall closes when the
+service has that many, and a later scale-down does not reopen it. A closed shortfall
+only makes the service's state ignore instances that are dead: their lease has expired,
+and their port does not respond.
 """
 
 from collections.abc import Iterator
@@ -30,9 +31,10 @@ class Shortfall(
     """How many healthy instances a service needs to make up for its failures."""
 
     needed: int
-    # When the first failure happened that is not made up for; None if all are.
+    # The time of the earliest failure whose instance has not been replaced yet. None if
+    # all failed instances have been replaced.
     open_ms: int | None
-    # When ``needed`` was last counted, or reached.
+    # When ``needed`` was last computed, or when the service reached that number.
     at_ms: int
 
 
@@ -47,7 +49,7 @@ class Replacements(Store):
         self.entries: dict[ServiceName, Shortfall] = {}
 
     def covers(self, instance: Instance) -> bool:
-        """True if an instance's port is silent, and others have made up for it."""
+        """True if an instance's port does not respond, and it has been replaced."""
         r = instance.registration
         record = self.entries.get(r.name)
         if record is None or not is_silent(instance.cause):
@@ -60,9 +62,10 @@ class Replacements(Store):
         return record.open_ms is None or instance.since_ms < record.open_ms
 
     def is_loss(self, service: StoredService, removed: Instance) -> bool | None:
-        """Tell if the service lacks a failing instance that the catalog has cleared.
+        """True if removing this failed instance leaves the service short of instances.
 
-        None: the shortfall does not say, so the usual rules of losses apply.
+        Returns None if the shortfall does not decide that. The usual rules for lost
+        instances then apply.
         """
         record = self.entries.get(service.name)
         if self.covers(removed):
@@ -80,7 +83,10 @@ class Replacements(Store):
         self, service: StoredService, line: Transition, before: Instance | None,
         alive_ms: int,
     ) -> None:  # fmt: skip
-        """Follow a transition. ``alive_ms`` is the last passed probe; 0: unknown."""
+        """Update a service's shortfall after a transition of one of its instances.
+
+        ``alive_ms`` is the time of the instance's last passing probe, or 0 if unknown.
+        """
         if service.healthy == len(service.shown):
             self.entries.pop(service.name, None)
             return
@@ -102,17 +108,21 @@ class Replacements(Store):
         size, open_ms = len(service.shown), at_ms
         if former is not None:
             open_ms = at_ms if former.open_ms is None else min(at_ms, former.open_ms)
-            # Counting scans all instances, so failures that come together share it.
+            # Computing ``needed`` scans all instances, so failures that happen close
+            # together reuse the first result.
             if abs(at_ms - former.at_ms) < SIBLINGS_WITHIN_MS:
                 return replace(former, open_ms=open_ms)
-            # The other failing instances are replaced, or counted in ``former``.
+            # Leave out the other unhealthy instances: they have been replaced, or are
+            # already counted in ``former``.
             size = 1 + sum(
                 one.status is not Status.UNHEALTHY for one in service.shown.values()
             )
-        # A pod's replacement often registers before the checks notice the death.
+        # A pod's replacement often registers before the checks notice that the old pod
+        # has died. Do not count such replacements in the former size.
         after_ms, early = self._setbacks.successors(service, line, before, failed_ms)
         needed = size - early + self._lost(service)
-        # An instance that has made up for an earlier failure must not count again.
+        # An instance that has already replaced an earlier failure must not count as a
+        # replacement again.
         if former and (former.open_ms is not None or former.at_ms > after_ms):
             needed = max(needed, former.needed)
         return Shortfall(needed, open_ms, at_ms)

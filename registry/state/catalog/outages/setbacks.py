@@ -1,13 +1,14 @@
-"""What has lately gone wrong with each service. Pure; schema 12.
+"""Setbacks: what has recently gone wrong with each service (since schema 12).
 
     losses     instances that ended without deregistering, until others replace them
-    failures   the last addresses that have failed, one after the other
-    flaps      how often each address has failed; schema 13
-    crashes    lost instances, each of which began after the one before had failed
-    relapses   outages that followed each other
-    looks      lookups that found nothing, until there are enough for an outage
+    failures   the addresses of the service's latest failures, in order
+    flaps      how often each address has failed (since schema 13)
+    crashes    a crash loop: lost instances that each started after the last one failed
+    relapses   a series of outages, each soon after the last
+    looks      lookups that found no instance, until there are enough for an outage
 
-These are facts. ``registry.diagnosis.service_states.verdict`` says what they mean.
+This module only records the facts. ``registry.diagnosis.service_states.verdict``
+derives the service's state from them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -46,10 +47,11 @@ MAX_ADDRESSES = 16
 # A service is crashing after this many outages, crashes, or failures at one address,
 # each soon after the last.
 CRASHES = 3
-# After this many empty lookups, a service counts as missed by its callers. A person who
-# only checks on the service makes fewer.
+# After this many lookups that find no instance, the catalog assumes that callers need
+# the service, and marks it as down. A person who only checks on the service makes
+# fewer.
 LOOKS_OF_A_MISS = 4
-# Tells status transitions from the history's other lines, such as those of breakers.
+# Used to tell status transitions from other history entries, such as those of breakers.
 _STATUSES = frozenset(status.value for status in Status)
 
 
@@ -67,15 +69,15 @@ class Losses(_Stored, frozen=True, gc=False):
 
     # How many lost instances are not replaced yet.
     count: int
-    # The number of addresses that the service has without further replacements. Each
-    # address that it gains beyond this number replaces one lost instance.
+    # The baseline number of addresses. Each address that the service gains beyond this
+    # number counts as the replacement of one lost instance.
     level: int
     at_ms: int
     address: str
     cause: str
-    # ``old`` of the lost instances were lost at or before the time ``old_ms``. They are
-    # tracked so that they can be forgotten after an hour; see ``_carried``. New
-    # instances replace the more recent losses first.
+    # ``old`` is the number of lost instances that were lost at or before the time
+    # ``old_ms``. They are counted separately so that they can be forgotten after an
+    # hour; see ``_carried``. New instances replace the more recent losses first.
     old: int
     old_ms: int
 
@@ -90,7 +92,7 @@ class Losses(_Stored, frozen=True, gc=False):
 
 
 class Failures(_Stored, frozen=True, gc=False):
-    """The last failures of a service's instances. ``cause`` is that of the last."""
+    """A service's latest instance failures. ``cause`` is that of the newest."""
 
     # The address of each failure, oldest first.
     addresses: tuple[str, ...]
@@ -98,7 +100,7 @@ class Failures(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """The retention, which restarts with each failure."""
+        """How long the record is kept after the latest failure."""
         return Retention.MINUTES
 
 
@@ -112,16 +114,17 @@ class Flap(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """The retention, which restarts with each failure of this address."""
+        """How long the record is kept after the latest failure of this address."""
         return Retention.MINUTES
 
 
 class Flaps(ExpiringMap[Flap]):
     """A record for each address of a service that has failed lately.
 
-    A full map accepts no new address. If it dropped its oldest record instead, and more
-    addresses failed in turn than it holds, no address would reach a second failure.
-    While the map is full, ``Failures`` still records a few addresses of each service.
+    A full map accepts no new address. It does not drop its oldest record, because if
+    more addresses kept failing than the map can hold, each record would be dropped
+    before it counted a second failure. While the map is full, ``Failures`` still
+    records a few addresses of each service.
     """
 
     def __init__(self, max_of_term: int) -> None:
@@ -158,9 +161,10 @@ def _flap_key(service: ServiceName, address: str) -> ServiceName:
 
 
 class Crashes(_Stored, frozen=True, gc=False):
-    """A program that is started again and again, perhaps at a new address each time.
+    """A crash loop: a program that keeps restarting, perhaps at new addresses.
 
-    Its former runs may still be listed, so there need not be an outage in between.
+    The instances of its earlier runs may still be listed, so the service need not have
+    an outage between the crashes.
     """
 
     count: int
@@ -173,7 +177,7 @@ class Crashes(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """The retention, which restarts with each counted crash."""
+        """How long the record is kept after the latest counted crash."""
         return Retention.MINUTES
 
 
@@ -184,13 +188,13 @@ class Relapses(_Stored, frozen=True, gc=False):
     # When the first outage of the series began.
     since_ms: int
     last: Outage
-    # True if the service was down again when the retention ended. The record is then
-    # kept until the service lists an instance.
+    # True if the service was down again when this record would have expired. The record
+    # is then kept until the service lists an instance.
     is_held: bool = False
 
     @property
     def term(self) -> Retention:
-        """The retention, which begins when the service lists an instance again."""
+        """How long the record is kept after the service lists an instance again."""
         return Retention.HELD if self.is_held else Retention.MINUTES
 
 
@@ -211,7 +215,7 @@ class Looks(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """The retention, which restarts with each lookup."""
+        """How long the record is kept after the latest empty lookup."""
         return Retention.MINUTES if self.is_miss else Retention.HOUR
 
 
@@ -221,7 +225,8 @@ class InstanceFailure(msgspec.Struct, frozen=True, gc=False):
     service: ServiceName
     version: str
     address: str
-    # Since when the instance had worked, when it failed, and when that was noticed.
+    # Wall times: when the instance became healthy, when it failed, and when the failure
+    # was noticed.
     up_ms: int
     failed_ms: int
     at_ms: int
@@ -273,9 +278,10 @@ class Setbacks(Store):
     ) -> None:  # fmt: skip
         """Record that an instance has failed, or has ended without deregistering.
 
-        ``is_job`` means that the service may be empty. Then only a reported crash
-        counts. ``alive_ms`` is the time of the ended lease's last renewal, or 0 if
-        there was none. ``is_unreplaced``: no present instance is its successor.
+        ``is_job`` is True if the service is allowed to be empty; then only a reported
+        crash is recorded. ``alive_ms`` is the time of the ended lease's last renewal,
+        or 0 if there was none. ``is_unreplaced`` is True if no existing instance may
+        count as the lost instance's replacement.
         """
         name, kind = service.name, kind_of(line.cause)
         was_failing = fails(before.status, before.cause)
@@ -323,7 +329,7 @@ class Setbacks(Store):
             self.follow_listed(service.name, outage, when.position)
 
     def was_off(self, key: Key, position: int) -> bool:
-        """True if an address was drained, or had failed, just before a position."""
+        """True if an address was drained or failing just before a log position."""
         for line in reversed(self._history.of(key[0])):
             is_status = line.after in _STATUSES and line.position < position
             if is_status and (line.host, line.port) == key[1:]:
@@ -408,7 +414,10 @@ class Setbacks(Store):
         self, service: StoredService, line: Transition, failed: Instance | None,
         failed_ms: int,
     ) -> tuple[int, int]:  # fmt: skip
-        """Return since when new addresses replace an instance, and how many do."""
+        """Return a time, and the number of instances that replace ``failed``.
+
+        An instance counts as a replacement only if it started after that time.
+        """
         if failed is None:
             return failed_ms, 0
         after_ms = _successors_after_ms(failed, failed_ms)
@@ -418,7 +427,7 @@ class Setbacks(Store):
         return after_ms, _successors(service, line, lines, after_ms)
 
     def follow_replaced_end(self, name: ServiceName) -> None:
-        """Note the removal of a dead instance that was replaced. It is no new loss."""
+        """Note that a dead, already replaced instance was removed. It is not a loss."""
         if (former := self.losses.get(name)) is not None and former.level:
             self.losses.put(name, replace(former, level=former.level - 1))
 
@@ -461,7 +470,7 @@ class Setbacks(Store):
             self.relapses.drop(name)
 
     def last_failure(self, name: ServiceName) -> int:
-        """Return the newest position of the records that ``dismiss`` ends; 0: none."""
+        """Return the log position of the newest record that ``dismiss`` drops, or 0."""
         records = [each.get(name) for each in self._failed] + self.flaps.of(name)[-1:]
         return max([one.position for one in records if one is not None], default=0)
 
@@ -491,9 +500,9 @@ def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
 
     They are the fields ``count``, ``old`` and ``old_ms`` of ``Losses``.
 
-    Each loss restarts the record's retention. So losses older than an hour are dropped
-    here. Otherwise a large service that loses and replaces an instance twice an hour
-    would keep them for ever.
+    Each loss restarts the record's retention. Losses older than an hour must therefore
+    be dropped here. Otherwise a large service that loses and replaces an instance twice
+    an hour would keep its old losses forever.
     """
     count, old = former.count, min(former.old, former.count)
     if old and at_ms - former.old_ms < Retention.HOUR * 1_000:
@@ -510,7 +519,7 @@ def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
 
 
 def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
-    """Return the time after which the successor of a lost instance must have begun."""
+    """Return the time after which an instance must start to replace ``lost``."""
     if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
         # When the instance failed, its sync registered the copy again. That overwrote
         # the copy's start time.
@@ -522,9 +531,10 @@ def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
 def _successors(
     service: StoredService, loss: Transition, lines: Sequence[Transition], after_ms: int
 ) -> int:
-    """Count the addresses that a service has gained since a time, before this loss.
+    """Count the addresses that a service gained between ``after_ms`` and this loss.
 
-    An instance that has restarted, or has replaced one that left, is no gain.
+    An instance that has restarted, or has replaced an instance that left, does not
+    count as a gain.
     """
     first = {(t.host, t.port): t.before for t in lines[::-1] if t.at_ms > after_ms}
     first.pop((loss.host, loss.port), None)

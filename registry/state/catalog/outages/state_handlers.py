@@ -1,4 +1,4 @@
-"""Handlers for expectations, empty lookups and ``Lapse``. Pure; schema 12."""
+"""Handlers of ``Expect``, ``NoteLooks`` and ``Lapse`` (since schema 12)."""
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -51,7 +51,7 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
 
 
 def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
-    """Count empty lookups. A service whose callers keep asking is down."""
+    """Count lookups that found no instance. Enough of them mark a service as down."""
     looks = state.setbacks.looks
     for name, index in command.looks:
         outage = missed_outage(state, name, index)

@@ -1,1 +1,1 @@
-"""What the catalog stores about the policies of services. Pure."""
+"""What the catalog stores about the policies of services."""

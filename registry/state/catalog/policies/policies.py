@@ -1,4 +1,4 @@
-"""The policy of each service that has its own. Pure; schema 3."""
+"""Stores the policies of the services that do not use the default (since schema 3)."""
 
 from collections.abc import Iterable, Iterator
 from typing import ClassVar
@@ -42,7 +42,8 @@ class Policies(Store):
         # releases.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
-        # The routes in ``entries`` and ``applied`` take this much of the memory quota.
+        # The estimated memory of the routes in ``entries`` and ``applied``. It counts
+        # towards the memory quota.
         self.routes_bytes = 0
 
     def put(self, name: ServiceName, record: PolicyRecord) -> None:
@@ -68,11 +69,11 @@ class Policies(Store):
         return () if record is None else (record.as_change(),)
 
     def names(self) -> list[ServiceName]:
-        """Return the names that have a policy of their own, oldest first; a copy."""
+        """Return a new list of the services that have a policy, oldest first."""
         return list(self.entries)
 
     def note_applied(self, _position: int, command: NoteApplied) -> Outcome:
-        """Record an applied route.
+        """Record the default route of a file that `registry apply` has accepted.
 
         At the limit, the oldest route of a service without a policy is dropped.
         """

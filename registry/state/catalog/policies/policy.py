@@ -1,11 +1,11 @@
-"""A service's policy: how its instances are picked, judged and routed to. Pure.
+"""A service's policy: its rules for load balancing, circuit breakers and routing.
 
-There is one value per service. SetPolicy replicates it as a whole, so all replicas act
-by the same one.
+Each service has one policy. ``SetPolicy`` replicates it as a whole, so all replicas
+follow the same policy.
 
-A field that a document omits has the default given here. A default never changes,
-because logs are replayed with it, and every replica of every version must come to the
-same result (I1).
+A field that a policy document omits gets the default given here. A default must never
+change: old logs are replayed with these defaults, and replicas of every version must
+reach the same result (invariant I1).
 """
 
 from enum import StrEnum
@@ -33,21 +33,22 @@ class Balancing(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # The name of the balancing algorithm. If empty, the registry's settings decide.
     policy: str = ""
     zone: ZoneUse = ZoneUse.PREFER
-    # A zone keeps min(1, spill_factor x its healthy share) of its calls. Envoy calls
-    # this the overprovisioning factor.
+    # A zone keeps the fraction min(1, spill_factor * healthy fraction of its instances)
+    # of its calls. Envoy calls this the overprovisioning factor.
     spill_factor: float = 1.4
     # How long a new or returning instance needs to reach its full share. 0 turns slow
     # start off.
     slow_start_ms: int = 0
     # The share of its full traffic with which an instance begins its slow start.
     slow_start_min_pct: int = 10
-    # Panic threshold: if at most this share of the healthy instances is not ejected,
-    # picks use the ejected instances too. With 0, they do so only if all are ejected.
+    # The panic threshold. If this percentage of the healthy instances, or less, remains
+    # after ejections, picks also use the ejected instances. With 0, that happens only
+    # if all are ejected.
     panic_pct: int = 0
 
 
 class BreakerMode(StrEnum):
-    """What happens if the calls of an instance fail."""
+    """What the circuit breaker does when calls to an instance fail."""
 
     ENFORCE = "enforce"
     # The breaker's state is shown, but no instance is ejected.
@@ -56,14 +57,14 @@ class BreakerMode(StrEnum):
 
 
 class WindowType(StrEnum):
-    """How the window of a rate is measured."""
+    """Whether a breaker's sliding window is measured in time or in calls."""
 
     TIME = "time"
     COUNT = "count"
 
 
 class Window(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """The calls that count for a rate."""
+    """The sliding window of calls from which a breaker computes its rates."""
 
     type: WindowType = WindowType.TIME
     # Milliseconds for a time window, or calls for a count window.
@@ -75,40 +76,43 @@ class Window(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """When the circuit breaker ejects an instance, and how the instance returns."""
 
-    # None: enforce, unless the registry's settings disable breakers.
+    # None means ENFORCE, unless the registry's settings disable breakers.
     mode: BreakerMode | None = None
     window: Window = Window()
-    # With fewer calls than this in the window there is no rate.
+    # The failure and slow rates are ignored while the window has fewer calls than this.
     min_calls: int = 20
     failure_rate_pct: int = 50
     slow_ms: int = 2_000
-    # Rate of calls slower than ``slow_ms``; 0: slow calls do not count.
+    # The breaker opens if this percentage of calls is slower than ``slow_ms``. 0 turns
+    # this rule off.
     slow_rate_pct: int = 90
-    # Failures in a row that open the breaker, whatever the rate; 0: they are not
-    # counted.
+    # The breaker opens after this many failures in a row, regardless of the rate. 0
+    # turns this rule off.
     consecutive_errors: int = 5
     consecutive_connect_errors: int = 3
     open_ms: int = 5_000
-    # Each opening that follows another one lasts this many times longer.
+    # Each time the breaker opens again, the open time is multiplied by this factor.
     open_multiplier: float = 2.0
     open_max_ms: int = 300_000
     # Up to this percentage is added to the open time, at random. Jitter never shortens
     # the time.
     jitter_pct: int = 10
-    # While half open: trial calls in flight at a time, in the whole cluster.
+    # The most trial calls in flight while the breaker is half-open, cluster-wide.
     half_open_permits: int = 3
     half_open_successes: int = 3
     half_open_timeout_ms: int = 10_000
-    # At most this share of the healthy instances is ejected. Unless it is 0, it always
-    # allows one ejection.
+    # At most this percentage of the healthy instances is ejected. Any value above 0
+    # allows at least one ejection.
     max_ejection_pct: int = 50
-    # At least this many healthy instances are never ejected.
+    # Ejections always leave at least this many healthy instances.
     min_healthy: int = 1
-    # After ``open_ms``, a passing health check ends the longer back-off early.
+    # If True, a passing health check cuts a longer back-off short: the breaker turns
+    # half-open once ``open_ms`` has passed.
     half_open_on_check: bool = True
     error_statuses: tuple[str, ...] = ("5xx",)
     ignore_statuses: tuple[str, ...] = ("501",)
-    # False: the thresholds alone decide, however the other instances do.
+    # If True, an instance is compared with the service's other instances before it is
+    # ejected. If False, the thresholds alone decide.
     compare: bool = True
 
 
@@ -140,7 +144,8 @@ class Share(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """Which instances a call may use. The first route that matches a call decides.
 
-    It has either ``subset`` or ``split``. Without ``match`` it matches every call.
+    A route has either ``subset`` or ``split``. Without ``match``, it matches every
+    call.
     """
 
     # Attributes of the call, which a pick passes as ``attr.NAME=VALUE``.
@@ -170,13 +175,13 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     routes: tuple[Route, ...] = ()
     # Services to use instead if this one has no available instance, in this order.
     failover: tuple[ServiceName, ...] = ()
-    # How long each try may wait for the response headers; 0: no limit.
+    # How long each attempt may wait for the response headers. 0 means no limit.
     timeout_ms: int = 0
     # The ``OptIn`` parts that callers must follow even if the policy has the default
     # values for them. Sorted.
     explicit: tuple[str, ...] = ()
-    # How long a call may wait without counting as hung, as a long poll does. Only the
-    # replicas use it.
+    # How long a call, such as a long poll, may wait before it counts as hung. Only the
+    # replicas use this field, not the callers.
     may_wait_ms: int = 0
 
 
@@ -184,11 +189,11 @@ DEFAULT = Policy()
 
 
 def asks_for(policy: Policy, part: OptIn) -> bool:
-    """Tell if a policy replaces the callers' own rule for this part.
+    """True if a policy overrides the callers' own settings for this part.
 
-    A policy does so if it changes the part, or names it in ``explicit``. A default
-    value alone does not count, because every document that was read from the API
-    contains all default values.
+    That is the case if the policy has a non-default value in the part, or names the
+    part in ``explicit``. A default value alone does not count, because every document
+    that was read from the API contains all default values.
     """
     if part in policy.explicit:
         return True
@@ -200,7 +205,7 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
 
 
 def newer_fields(policy: Policy) -> dict[str, int]:
-    """Return the later features that a policy uses, each with the schema it needs."""
+    """Map each newer feature that a policy uses to the schema that it needs."""
     by_schema: dict[int, dict[str, object]] = {
         SchemaOf.newer_policy_fields: {
             "timeout_ms": policy.timeout_ms,
@@ -219,7 +224,7 @@ def newer_fields(policy: Policy) -> dict[str, int]:
 
 
 def for_callers(policy: Policy) -> Policy | None:
-    """Return what callers follow of a policy, or None if that has only defaults."""
+    """Return the policy without replica-only fields; None if the rest is default."""
     if policy.may_wait_ms:
         policy = replace(policy, may_wait_ms=0)
     return None if policy == DEFAULT else policy
@@ -228,7 +233,7 @@ def for_callers(policy: Policy) -> Policy | None:
 def for_picks(policy: Policy) -> Policy | None:
     """Like ``for_callers``, but without the breaker, timeout and ``explicit``.
 
-    Events send those fields beside the policy.
+    Events carry those fields separately from the policy.
     """
     return for_callers(
         replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())
@@ -236,9 +241,9 @@ def for_picks(policy: Policy) -> Policy | None:
 
 
 def attribute_name(name: str) -> str:
-    """Return the name by which attributes of calls are compared.
+    """Return an attribute's name in normalized form, for matching routes.
 
-    Names of HTTP headers (``header.X-Canary``) do not differ by letter case.
+    The names of HTTP headers (``header.X-Canary``) are case-insensitive.
     """
     lower = name.lower()
     return lower if lower.startswith("header.") else name

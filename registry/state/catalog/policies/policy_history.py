@@ -1,7 +1,8 @@
-"""The last policies of each service, who set them, and their releases. Pure.
+"""The recent policies of each service, with their authors and canary releases.
 
-A release says what the split of a policy is for. It is kept beside the policy, so the
-policy has only fields that every client knows.
+A ``Release`` describes the canary release that a policy's traffic split belongs to. It
+is stored next to the policy, not in it, so that the policy has only fields that every
+client understands.
 """
 
 from collections import OrderedDict
@@ -14,7 +15,8 @@ from msgspec.structs import replace
 from registry.model import ServiceName
 from registry.state.catalog.policies.policy import Policy, Route, Subset
 
-# How many changes by people can be undone. The leader's automatic changes do not count.
+# How many manual changes are kept, so that they can be undone. The leader's automatic
+# changes do not count towards this limit.
 MAX_UNDONE = 10
 # The estimated size in bytes of a change, and of each route or subset in it, not
 # counting their strings.
@@ -22,7 +24,7 @@ CHANGE_BYTES, PART_BYTES = 1_024, 128
 
 
 class ReleasePhase(StrEnum):
-    """How far the release of a version has come."""
+    """The phase of a canary release."""
 
     RUNNING = auto()
     PROMOTED = auto()
@@ -39,12 +41,14 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # service's previous release, even if the clock went back.
     began_ms: int
     step_ms: int
-    # The shares of the other versions were set by hand, and keep their proportions.
+    # True if the shares of the other versions were set by hand. They then keep their
+    # proportions to each other when the canary's share changes.
     keeps_proportions: bool = False
     # After a promotion: the versions that received calls before it. "" stands for the
     # share of the split that names no version.
     former: tuple[str, ...] = ()
-    # While the release runs: how many listed instances took the calls when it began.
+    # While the release runs: how many listed instances the service had for its calls
+    # when the release began.
     old_instances: int = 0
     # Schema 13: the rolled-back versions whose instances lookups no longer return; see
     # ``unlistings``.
@@ -56,17 +60,18 @@ class PolicyChange(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
     position: int
     at_ms: int
-    # None: the defaults.
+    # None if the change removed the policy, so that the defaults apply.
     policy: Policy | None = None
     by: str = ""
-    # The leader has adapted the split of a release to the instances.
+    # True if the leader made this change, to adapt a release's split to the current
+    # instances.
     is_automatic: bool = False
     release: Release | None = None
     # For an undo: the position of the change whose policy it has brought back.
     restores: int | None = None
 
 
-# What a service has before its first policy.
+# The placeholder for a service's state before its first policy.
 NEVER_SET = PolicyChange(0, 0)
 
 
@@ -84,7 +89,7 @@ def size_of(change: PolicyChange) -> int:
 
 
 def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
-    """Return the size of a route's texts, plus an overhead per part and per text."""
+    """Estimate a route's size: its strings, plus an overhead per subset and string."""
     texts = [*route.match, *route.match.values()]
     subsets = [one.subset for one in route.split] or [route.subset or Subset()]
     for subset in subsets:
@@ -95,7 +100,7 @@ def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
 
 
 class PolicyHistory:
-    """The recent changes of each service's policy, and the policy before them.
+    """The recent changes of each service's policy, and the policy that preceded them.
 
     1. A service's last change holds its current policy, and ``releases`` holds the
        release of that change. The last change is kept as long as the policy exists.
@@ -108,11 +113,11 @@ class PolicyHistory:
     def __init__(self, max_bytes: int) -> None:
         self.max_bytes = max_bytes
         self.bytes = 0
-        # The changes of one service are oldest first.
+        # The changes of each service, oldest first.
         self.entries: dict[ServiceName, tuple[PolicyChange, ...]] = {}
         self.releases: dict[ServiceName, Release] = {}
         self.past_bytes: OrderedDict[ServiceName, int] = OrderedDict()
-        # The position at which a service's policy was removed.
+        # For each service whose policy was removed, the log position of the removal.
         self.removed: OrderedDict[ServiceName, int] = OrderedDict()
 
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:

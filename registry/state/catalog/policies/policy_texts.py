@@ -1,7 +1,7 @@
-"""The parts of a policy as short texts, and what differs between two policies. Pure.
+"""Describes policies, and the differences between two policies, in short texts.
 
-The history stores these texts in its causes, so they never change (I1). Sentences for
-people are made from them in ``routing/policies/wording``.
+The history stores these texts in its causes, so they must never change (invariant I1).
+``routing/policies/wording`` turns them into sentences for display.
 """
 
 from collections.abc import Iterator
@@ -19,9 +19,9 @@ from registry.state.catalog.policies.policy import (
 from registry.state.catalog.policies.policy_history import PolicyChange, ReleasePhase
 
 ALL_INSTANCES = "all instances"
-# The value of a field that a setting of the registry decides.
+# The text for a field that the policy leaves unset, so the registry's setting applies.
 SETTING = "the registry's setting"
-# Takes the calls that no route of a policy matches.
+# The implicit last route, which sends all unmatched calls to all instances.
 TO_ALL = Route(subset=Subset())
 _ENDS = {ReleasePhase.PROMOTED: "promoted", ReleasePhase.ROLLED_BACK: "rolled back"}
 
@@ -37,7 +37,7 @@ class ChangedField(NamedTuple):
 
 
 def summary(before: Policy | None, change: PolicyChange) -> str:
-    """Say in few words what a change does. It names no other service."""
+    """Summarize a change in a few words, without naming any other service."""
     before, after, release = before or DEFAULT, change.policy or DEFAULT, change.release
     parts = []
     if change.restores is not None:
@@ -73,7 +73,7 @@ def routes_of(policy: Policy) -> dict[Conditions, Route]:
 def changed_routes(
     before: Policy, after: Policy
 ) -> Iterator[tuple[Route | None, Route | None]]:
-    """Yield each route that differs, as it was and as it is."""
+    """Yield (old, new) for each route that differs. A missing route is None."""
     old, new = routes_of(before), routes_of(after)
     for conditions in new | old:
         was, now = old.get(conditions), new.get(conditions)
@@ -82,7 +82,7 @@ def changed_routes(
 
 
 def is_reordered(before: Policy, after: Policy) -> bool:
-    """True if the routes that both policies have stand in another order."""
+    """True if the routes that both policies have are in a different order."""
     old, new = routes_of(before), routes_of(after)
     return [one for one in old if one in new] != [one for one in new if one in old]
 
@@ -95,7 +95,7 @@ def changed_fields(before: Policy, after: Policy) -> Iterator[ChangedField]:
 
 
 def calls_text(route: Route) -> str:
-    """Name the calls that a route takes."""
+    """Describe the calls that a route matches."""
     wanted = " and ".join(f"{name}={value}" for name, value in route.match.items())
     return f"calls with {wanted}" if wanted else "calls"
 
@@ -109,7 +109,7 @@ def target_text(route: Route) -> str:
 
 
 def subset_text(subset: Subset) -> str:
-    """Name the instances of a subset."""
+    """Describe the instances that a subset selects."""
     parts = [f"version {subset.version}"] if subset.version else []
     parts += [f"zone {subset.zone}"] if subset.zone else []
     parts += [f"tag {tag}" for tag in subset.tags]

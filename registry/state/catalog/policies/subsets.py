@@ -1,4 +1,4 @@
-"""Whether an instance is in a subset. Pure."""
+"""Decides whether an instance belongs to a subset of a route."""
 
 from collections.abc import Callable, Hashable, Iterable
 
@@ -26,8 +26,9 @@ def is_in(registration: Registration, subset: Subset) -> bool:
 
 
 def labels_for(routes: Iterable[Route]) -> Callable[[Registration], Hashable]:
-    """Return a function with equal results for instances that the routes treat alike.
+    """Return a function that maps an instance to the labels that the routes test.
 
+    Instances with equal labels match the same subsets, so callers can cache by labels.
     A policy may have hundreds of subsets, too many to compare with each instance.
     """
     subsets = [subset for route in routes for subset in subsets_of(route)]

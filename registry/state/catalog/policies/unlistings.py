@@ -1,19 +1,20 @@
-"""Keeps rolled-back versions off the lists. Pure; schema 13.
+"""Hides the instances of rolled-back versions from lookups (since schema 13).
 
 Only ``Release.unlisted`` is stored. Everything here is rebuilt from it after a restore
-(I8).
+(invariant I8).
 
-1. Readers see a healthy instance of such a version as draining, in every protocol.
-2. An instance has *roles*: its service, each of its tags, and each route that leads to
-   it. A role needs such a version unless another version has a healthy instance in it
-   that is not ejected.
-3. The service and its default route then *spare* (keep listed) all their instances, as
-   a single instance might not bear the load. A tag or another route spares only one.
-   Otherwise the tag ``canary``, or a route for testers, would keep the whole version
-   listed.
-4. An elected instance is always spared.
-5. The choice changes only after a command, because handlers leave instances half
-   changed meanwhile. ``State.relist`` then updates the instances.
+1. Readers see a healthy instance of a rolled-back version as draining, in every
+   protocol.
+2. An instance has *roles*, which are the ways in which calls reach it: its service,
+   each of its tags, and each route that leads to it. A role still needs a rolled-back
+   version if no other version has a healthy, non-ejected instance in that role.
+3. If the service or its default route needs a rolled-back version, it *spares* (keeps
+   listed) all its instances, because a single instance might not bear the load. A tag
+   or any other route spares only one instance. Otherwise the tag ``canary``, or a route
+   for testers, would keep the whole version listed.
+4. A service's elected leader is always spared.
+5. Which instances are spared is decided only after a command, because instances may be
+   half-updated while a handler runs. ``State.relist`` then updates the instances.
 """
 
 from bisect import bisect_left, insort
@@ -48,7 +49,7 @@ Rank = tuple[bool, bool, bool, InstanceKey]
 class Unlisting:
     """Decides which instances of one service's rolled-back versions are not listed.
 
-    An object is valid for one policy.
+    A new object is needed whenever the service's policy changes.
     """
 
     def __init__(
@@ -80,7 +81,7 @@ class Unlisting:
         # that stays listed for it, or None. A role without an entry keeps all its
         # instances listed.
         self._spared: dict[str, InstanceKey | None] = {}
-        # The version of each instance that is off the lists.
+        # Maps each instance that is currently hidden from lookups to its version.
         self.hidden: dict[InstanceKey, str] = {}
         for one in shown:
             self._add(key := instance_key(one.registration), one, list.append)
@@ -189,8 +190,8 @@ class Unlistings(Store):
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
-        # The services that this command changed, each with the instances that its
-        # former policy hid.
+        # Maps each service that the current command changed to the instances that were
+        # hidden under its previous policy. ``settle`` re-evaluates them.
         self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
         self.concerns_while = self.entries
 

@@ -1,1 +1,1 @@
-"""Writes, reads and compares whole catalogs. Pure."""
+"""Writes, reads and compares snapshots of the whole catalog."""

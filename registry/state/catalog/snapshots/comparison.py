@@ -1,6 +1,7 @@
-"""What two catalogs do not have in common. Pure.
+"""Finds the differences between two catalogs.
 
-After disks went back in time, two sides can both have writes that the other one lacks.
+After disks were rolled back to an earlier state, each of two catalogs can have writes
+that the other lacks.
 """
 
 from collections.abc import Iterator
@@ -22,7 +23,7 @@ class Difference(NamedTuple):
     service: ServiceName
     # Empty for a policy, an expectation or a token.
     address: str
-    # What each catalog has there; None: nothing.
+    # The value in each catalog, or None if that catalog lacks the item.
     first: object
     second: object
 
@@ -47,7 +48,7 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
 def _of_tokens(
     first: dict[str, Holder], second: dict[str, Holder]
 ) -> Iterator[Difference]:
-    """Compare whole token entries, but show no digest.
+    """Compare whole token entries, but never output the digest of a secret.
 
     The token's name goes into ``Difference.service``.
     """

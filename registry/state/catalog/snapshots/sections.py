@@ -1,7 +1,8 @@
-"""The order of a snapshot's sections, and the sections that fill several stores. Pure.
+"""The order of a snapshot's sections, and the sections that span several stores.
 
-Each store declares its own sections. Their order is a stored format: first those in
-``_RELEASED_ORDER``, then all others by their schema and the order of the stores.
+Each store declares its own sections. Their order is part of the snapshot format. The
+sections in ``_RELEASED_ORDER`` come first. All others follow, sorted by their schema
+and then by the order of the stores.
 """
 
 from collections.abc import Iterator
@@ -19,8 +20,8 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.state import State
 from registry.state.catalog.store import Section
 
-# The order matters for loading. The instances in "slots" are derived from all sections
-# before it, and the stand-ins in "failovers" also need "vacated".
+# The order matters for loading. Loading "slots" derives each instance from the sections
+# before it, and loading "failovers" also needs "vacated".
 _RELEASED_ORDER = (
     "services", "drains", "breakers", "results", "bodies", "elections", "maintenances",
     "leases", "slots", "gone", "ended", "history", "policies", "notices", "syncs",
@@ -46,8 +47,8 @@ def _slots_of(state: State) -> list[Slot]:
     return [*state.machines.slots.values(), *slots]
 
 
-# The decoder makes a copy of a value for each place where it occurs. The functions
-# below share one copy again, which saves a third of the memory.
+# The decoder creates a new object for each occurrence of a value. The functions below
+# intern equal values again, which saves a third of the memory.
 
 
 def _load_lease(state: State, lease: Lease) -> None:
@@ -114,7 +115,7 @@ def sections_of(state: State) -> list[Section]:
 def _spanning(state: State) -> Iterator[Section]:
     """Yield the sections that fill several stores."""
     maintenance, failovers = state.drains.maintenance, state.failovers.entries
-    # Each name with the index of its service's last change.
+    # Each item is a service's name and the log index of its last change.
     yield Section(
         "services",
         tuple[ServiceName, int],

@@ -1,15 +1,16 @@
-"""How the catalog's snapshot is written and read. Pure.
+"""Writes and reads the catalog's snapshot.
 
     chunk 1   the header: format and schema, the indices, how many items follow
     then      the sections that have items, each in as many chunks as needed
 
-Each chunk is one msgpack array that begins with its tag. A snapshot holds everything
-that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
-states give equal bytes.
+Each chunk is one msgpack array that begins with its tag. A snapshot holds only the
+primary state. Derived state, such as the readers' views, the list of names and the
+counters, is rebuilt on restore. Equal states give equal bytes.
 
-In the middle of an upgrade, a member of the former version must be able to install a
-snapshot from a new one. So from schema 12 on a snapshot has the agreed schema, and
-before that the lowest schema that can hold it.
+During an upgrade, a member that runs the old version must be able to install a snapshot
+from a member that runs the new version. Since schema 12, a snapshot is therefore
+marked with the cluster's agreed schema. Before that, it is marked with the lowest
+schema that can hold its content.
 """
 
 from collections import Counter
@@ -40,7 +41,7 @@ from registry.state.catalog.tokens.store import (
 FORMAT = "registry-catalog"
 
 MAX_CHUNK_BYTES = 1 << 20
-# ``restore`` yields after each chunk, which takes about a millisecond.
+# ``restore`` yields after each chunk. Loading this many items takes about 1 ms.
 ITEMS_PER_CHUNK = 250
 
 
@@ -71,13 +72,14 @@ class Header(msgspec.Struct, frozen=True, array_like=True, tag="header"):
 
 
 class CountingHeader(Header, frozen=True):
-    """The header from schema 12 on. Earlier ones count only some of the sections."""
+    """The header since schema 12, which counts the items of every section."""
 
-    # The number of items by tag, of each section that has any.
+    # Maps the tag of each non-empty section to its number of items.
     counts: dict[str, int] | None = None
 
 
-# The sections that every header counts, and their fields in it.
+# The sections whose items every header counts. Maps a section's tag to the header field
+# with its count.
 _ALWAYS_COUNTED = {
     "services": "services",
     "leases": "registrations",
@@ -168,7 +170,8 @@ def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator
 def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
     """Yield the items as one chunk, or as several if one would be too large.
 
-    One item of the largest size (see ``limits``) is far smaller than a chunk may be.
+    Even the largest possible item (see ``limits``) is far below the size limit of a
+    chunk.
     """
     chunk = _encoder.encode((tag, items))
     if len(chunk) <= MAX_CHUNK_BYTES or len(items) == 1:
@@ -180,7 +183,7 @@ def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
 
 
 def without_tokens(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the chunks of a whole snapshot, with a mark in place of the tokens."""
+    """Yield a snapshot's chunks without the tokens, and note that they are missing."""
     rest = iter(chunks)
     first = next(rest)
     header = msgspec.msgpack.decode(first, type=CountingHeader)
@@ -211,8 +214,8 @@ class Reader:
     """Builds a new state from the chunks of a snapshot.
 
     Raises ValueError for a chunk that it does not understand, for a newer schema, and
-    for a snapshot that is incomplete or contradicts itself. The storage has checked
-    before that the bytes are undamaged.
+    for a snapshot that is incomplete or contradicts itself. The storage layer has
+    already checked that the bytes are undamaged.
     """
 
     def __init__(self, limits: Limits) -> None:

@@ -1,1 +1,1 @@
-"""What the catalog stores about syncs and their copies. Pure."""
+"""What the catalog stores about syncs and their copies."""

@@ -1,4 +1,4 @@
-"""Copies that are hidden ("wait") while their instance registers itself. Pure.
+"""A sync's copies that are hidden ("wait") because their instance registered itself.
 
 See rule 5 in ``syncs``.
 """
@@ -47,7 +47,7 @@ class Copies(Store):
         return service_id in self.waiting
 
     def get(self, service_id: str) -> Registration | None:
-        """Return the copy with this id, also if it waits."""
+        """Return the copy with this id, even if it is hidden (waiting)."""
         wanted = ServiceId(service_id)
         lease = self.waiting.get(wanted) or self._leases.get(wanted)
         return lease.registration if lease and lease.registration.copy else None
@@ -58,7 +58,7 @@ class Copies(Store):
         return has_lent_id or self.is_registered(copy)
 
     def is_registered(self, copy: InstanceDescription) -> bool:
-        """True if the service has an instance at this address that is no copy."""
+        """True if the service has a self-registered instance at the copy's address."""
         keys = self._instances.addresses.at(copy.host, copy.port)
         return any(key[0] == copy.name and key not in self._syncs.at for key in keys)
 
@@ -106,8 +106,8 @@ class Copies(Store):
         is_expiry = kind_of(cause) in EXPIRIES
         alive_ms = ended.heartbeat_ms if is_expiry else when.at_ms
         # COPY_MARK means that an import from Eureka or Consul made the ended
-        # registration. If that was still healthy, the instance is not shutting down:
-        # the sync's waiting copy just takes its place.
+        # registration. If that registration was still healthy, the instance is not
+        # shutting down: the sync's waiting copy just takes its place.
         is_handover = COPY_MARK in left.metadata and self._instances.is_healthy(left)
         for service_id in sorted(ids):
             lease = self.waiting[service_id]

@@ -1,13 +1,14 @@
-"""The names that syncs have reserved for parts of their sources. Pure. Schema 12.
+"""The service names that syncs have reserved for parts of their sources (schema 12).
 
-The owner of a name is a part of the source, such as a namespace of Kubernetes. The
-catalog only stores it; the sync lists no other part under that name.
+The owner of a name is a part of the sync's source, such as a Kubernetes namespace. The
+catalog only stores the owner. The sync enforces it, by not registering instances from
+any other part under that name.
 
-1. A sync can reserve a name, but only an operator changes or ends a reservation.
+1. A sync can reserve a name, but only an operator can change or end a reservation.
 2. A reservation outlives the copies, the lease and the record of its sync.
-3. A reservation counts towards the client that made it. At the limit, new ones replace
-   those of the client that has the most. So no client loses a name to one that has
-   more, and none can keep the others from reserving.
+3. A reservation counts towards the client that made it. At the limit, new reservations
+   evict those of the client that has the most. That way, no client loses a name to a
+   client that has more reservations, and no client can keep the others from reserving.
 """
 
 from collections.abc import Iterator, Mapping
@@ -43,7 +44,7 @@ class Reservations(Store):
         return len(self._clients)
 
     def of(self, sync: str) -> Mapping[ServiceName, str]:
-        """Return the owners of a sync's names; valid until a change."""
+        """Return the owner of each name that a sync reserved. Valid until a change."""
         return self.owners.get(sync, {})
 
     def items(self) -> list[tuple[str, ServiceName, str, str]]:
@@ -99,7 +100,7 @@ class Reservations(Store):
                         yield sync, service
 
     def reserve(self, _position: int, command: ReserveNames) -> Outcome:
-        """Reserve those of the names that are free."""
+        """Reserve each of the command's names that is not reserved yet."""
         name = command.name
         if not self._syncs.is_by_holder(name, command.fence):
             return Outcome(Code.NOT_THE_HOLDER)
@@ -116,7 +117,7 @@ class Reservations(Store):
         return Outcome(Code.OK, len(new) - len(taken))
 
     def release(self, _position: int, command: ReleaseName) -> Outcome:
-        """End one reservation, give it to another owner, or end all those of a sync."""
+        """End or reassign one reservation, or end all reservations of a sync."""
         name = command.name
         if command.service in self.of(name):
             client = self.end(name, command.service)

@@ -1,4 +1,4 @@
-"""What the commands of syncs do to the catalog. Pure; the rules are in ``syncs``."""
+"""Handlers of the commands of syncs. The rules are in ``syncs``."""
 
 from collections.abc import Iterable
 from heapq import nsmallest
@@ -44,14 +44,14 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     if is_remote(command.name):
         state.failovers.relink(command.name, records[command.name])
         if former is not None and bool(former.report.client) != bool(report.client):
-            # Tokens were turned on or off, which blocks or unblocks the names of
-            # stand-ins.
+            # Token authentication was turned on or off. That blocks or unblocks names
+            # for the remote instances that are listed during a failover.
             state.claims.changed.update(map(str.lower, state.failovers.entries))
     return Outcome(Code.OK, term)
 
 
 def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
-    """End those of the ids that are copies of this sync."""
+    """End the command's registrations, skipping any that are not this sync's copies."""
     name = command.name
     if not state.syncs.is_by_holder(name, command.fence):
         return Outcome(Code.NOT_THE_HOLDER)
@@ -114,7 +114,7 @@ def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) ->
 
 
 def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
-    """End a copy. Return False if it was waiting, as readers then see no change."""
+    """End a copy. Return False if it was hidden, so that readers see no change."""
     if service_id in state.copies.waiting:
         state.copies.drop_waiting(service_id, when.position)
         return False
@@ -162,7 +162,7 @@ def obstacle(state: Stores, copy: Register) -> Code | None:
 def first_status(
     state: State, command: Register, slot: Slot | None
 ) -> tuple[Status, str] | None:
-    """Return a copy's status and cause, or None to treat it as any registration.
+    """Return a copy's initial status and cause, or None to use the normal rules.
 
     Rewriting a copy says nothing about its health, so the copy keeps its status if its
     checks are unchanged.

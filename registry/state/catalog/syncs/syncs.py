@@ -1,21 +1,26 @@
-"""Syncs, and the copies that they keep of pods, containers and files. Pure. Schema 10.
+"""Syncs, and the copies that they keep of pods, containers and files (since schema 10).
 
-A copy is a separate registration with the field ``copy``. It has no lease of its own:
-all copies of a sync end with the lease of its record, which each report renews.
+A copy is a registration that has the field ``copy``, and is an instance of its own. It
+has no lease of its own. Instead, the sync's record has one lease, which each report of
+the sync renews. When that lease expires, all copies of the sync end.
 
-1. Each copy has a record, and a sync changes and ends only its own copies.
+1. The sync of each copy has a record. A sync can change and end only its own copies.
 2. A service shows no copy at an address where it has another registration. Before
-   schema 12 such a copy is refused, and ends in the command that brings the other one.
-3. One process writes: the ``holder``. Its commands carry a fence, which is the term in
-   which it holds the sync and the number of its request. So a command is void if it
-   comes from a former holder, or after a later request has taken effect.
-4. Since schema 12 a report names the services that its token may no longer register.
-   Their copies keep the lease of the last report that renewed them, and end with it.
-5. Since schema 12 a copy *waits* while another registration of its service has its
-   address or its id. It keeps its id, its claims on names and its room in the catalog,
-   and its sync changes and ends it like any copy. The command that ends the last such
-   registration shows the copy again, or ends it unless its sync ``vouches`` for it.
-   ``Deregister`` ends a waiting copy, unless another registration has its id.
+   schema 12, such a copy is refused, or is ended by the command that adds the other
+   registration.
+3. Only one process, the ``holder``, may write for a sync. Its commands carry a fencing
+   token, which consists of the term in which it holds the sync and the number of its
+   request. A command is refused if it comes from a former holder, or arrives after a
+   later request has taken effect.
+4. Since schema 12, a report names the services that the sync's token may no longer
+   register. The copies of those services are no longer renewed, and end when the lease
+   from their last renewal expires.
+5. Since schema 12, a copy *waits* (is hidden) while another registration of its service
+   has its address or its id. The copy keeps its id and its claims on names, and still
+   counts towards the catalog's limits. Its sync can change and end it like any other
+   copy. When the last such registration ends, the copy is shown again if its sync can
+   confirm that it is alive (``vouches``), and ends otherwise. ``Deregister`` ends a
+   waiting copy, unless another registration has its id.
 """
 
 import zlib
@@ -31,10 +36,11 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free, of_map
 
 REPORT_EACH_S = 5.0
-# A standby takes over after the holder has been silent, or unable to read its source,
-# for this long.
+# A standby sync process takes over after the active process has been silent, or unable
+# to read its source, for this long.
 TAKE_OVER_S = 3 * REPORT_EACH_S
-# A sync counts as gone after this long, by which time a standby would have taken over.
+# A sync counts as gone after it has been silent for this long. A standby process would
+# have taken over by then.
 GONE_S = TAKE_OVER_S + REPORT_EACH_S
 # A new pod or container may take this long to start before that counts as a failure.
 START_S = 300.0
@@ -46,10 +52,11 @@ class SyncRecord(
     """A sync, as its last report describes it."""
 
     report: SyncReport
-    # Position and wall time of that report.
+    # The log position and wall time of the last report.
     position: int
     at_ms: int
-    # The position at which the current holder took over; 0 if the sync has ended.
+    # The log position at which the current process took over the sync; 0 if the sync
+    # has ended.
     term: int
     # The sequence number of the current holder's newest request that took effect.
     # Commands with a lower number are refused.
@@ -66,13 +73,13 @@ class SyncRecord(
 
     @property
     def is_applied(self) -> bool:
-        """True after `--once`: no process follows the source, and none is expected."""
+        """True if the sync ran with `--once`, so no further reports are expected."""
         return self.report.is_stopping and not self.report.ttl_seconds
 
     def is_held_by(self, report: SyncReport) -> bool:
-        """True if a report continues the term: it has the same holder and token.
+        """True if a report is from the current holder: same process name and token.
 
-        The holder's name alone is not enough, as it is no secret.
+        The process name alone is not enough, because it is not a secret.
         """
         last = self.report
         is_same = (last.holder, last.client) == (report.holder, report.client)
@@ -90,9 +97,9 @@ class SyncRecord(
 
         ``alive_ms`` is when the ended registration was last known to be alive. The sync
         may have died on the same machine, and its copy would then list a dead instance.
-        So a sync that runs continuously must have read its source and reported
-        recently, and well after ``alive_ms``. If a wrong clock makes this test fail,
-        the copy is only delayed until the sync's next report.
+        To rule that out, a sync that runs continuously must have read its source and
+        reported both recently and well after ``alive_ms``. If a wrong clock makes this
+        test fail, the copy is only delayed until the sync's next report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):
@@ -114,7 +121,7 @@ class CopyIndex:
     """Finds copies by sync, address and service; rebuilt after a restore (I8)."""
 
     def __init__(self) -> None:
-        # The copies by sync and by address. No entry is empty, and none has an order.
+        # The ids of the copies, by sync name and by address. The sets are never empty.
         self.ids: dict[str, set[ServiceId]] = {}
         self.at: dict[Key, set[ServiceId]] = {}
         self.checksums: dict[str, int] = {}
@@ -122,13 +129,13 @@ class CopyIndex:
         self.services: dict[str, dict[ServiceName, set[ServiceId]]] = {}
 
     def copies_of(self, name: str) -> Collection[ServiceId]:
-        """Return the copies of a sync, in no certain order; valid until a change."""
+        """Return the ids of a sync's copies, unordered. Valid until the next change."""
         return self.ids.get(name, ())
 
     def copies_in(
         self, name: str, services: Iterable[ServiceName]
     ) -> Iterator[ServiceId]:
-        """Yield a sync's copies of these services, in no certain order."""
+        """Yield the ids of a sync's copies of these services, unordered."""
         by_service = self.services.get(name, {})
         for service in services:
             yield from by_service.get(service, ())

@@ -1,10 +1,13 @@
-"""One entry of the tokens file, or of the cluster's tokens. Pure; a stored format."""
+"""One entry of the tokens file, or of the tokens that the cluster stores.
+
+These structs are stored in the log and in snapshots, so they must stay compatible.
+"""
 
 import hashlib
 
 import msgspec
 
-# An identity begins with one of these.
+# The prefixes of ``TokenEntry.identity``, one for each way to authenticate.
 BY_SECRET, BY_CERTIFICATE, BY_ACCOUNT = "secret:", "certificate:", "account:"
 
 
@@ -23,7 +26,8 @@ class TokenEntry(
 
     name: str
     sha256: str = ""
-    # The cluster stores it in the form of ``certificate_name``.
+    # The name in the client's certificate. The cluster stores it as normalized by
+    # ``certificate_name``.
     certificate: str = ""
     service_account: tuple[str, ...] = ()
     subject: tuple[str, ...] = ()
@@ -48,7 +52,7 @@ class TokenEntry(
 
     @property
     def account_kind(self) -> str:
-        """The field that holds ``accounts``."""
+        """The name of the field that ``accounts`` comes from."""
         if self.service_account:
             return "service_account"
         return "group" if self.group else "subject"
@@ -67,7 +71,7 @@ class TokenEntry(
 
     @property
     def identity(self) -> str:
-        """The entry's unique key, whatever its permissions.
+        """The entry's unique key, which does not depend on its permissions.
 
         For a token with a secret, the key contains the secret's SHA-256 digest.
         """
@@ -99,7 +103,7 @@ class TokenEntry(
 class StoredToken(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
 ):
-    """An entry in the cluster. Each replica judges the expiry by its own clock."""
+    """A token that the cluster stores. Each replica checks expiry by its own clock."""
 
     entry: TokenEntry
     # When the entry was created; 0 if unknown because it was imported.
@@ -109,7 +113,8 @@ class StoredToken(
     expires_ms: int = 0
     # When a rotation replaced this secret; 0 if it was not rotated.
     replaced_ms: int = 0
-    # The lifetime that was last set, which a rotation passes on; 0: unlimited.
+    # The lifetime that was last set for this token. A rotation gives the new secret the
+    # same lifetime. 0 means unlimited.
     life_ms: int = 0
 
     def has_expired(self, now_ms: float) -> bool:

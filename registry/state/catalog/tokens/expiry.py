@@ -1,19 +1,19 @@
-"""Decides whether the expiry of a token will lock a client out. Pure."""
+"""Decides whether the expiry of a token will lock a client out."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
 from registry.state.catalog.tokens.entries import StoredToken
 
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
-# A token with a shorter lifetime is meant to expire while in use, so it gets no
-# warning.
+# A token whose lifetime is shorter than this is meant to expire while in use, so its
+# expiry causes no warning.
 MIN_LIFE_MS = 2 * DAY_MS
 MAX_NOTICE_MS = 14 * DAY_MS
-# A token counts as in use if it was used up to this long before the notice period
-# begins. That covers monthly jobs.
+# A token counts as in use if it was used at most this long before the warning period
+# for its expiry begins. That is long enough to cover monthly jobs.
 IN_USE_MS = 32 * DAY_MS
-# A token whose last recorded use is this old counts as idle. The recorded use of a busy
-# token always lags by less.
+# A token whose last recorded use is this old counts as idle. Uses are recorded with a
+# delay, but that delay is always shorter than this.
 QUIET_MS = 2 * HOUR_MS
 
 
@@ -41,7 +41,8 @@ def expiring(
         if abs(ends_ms - now_ms) >= notice_ms:
             continue
         last_ms = uses_ms[place]
-        # Clients have moved on if the old secret is quiet, and a newer one was used.
+        # Clients have switched to a newer secret if the old one is idle and the newer
+        # one has been used since.
         is_quiet = min(now_ms, ends_ms) - last_ms > min(QUIET_MS, notice_ms)
         newer = (n for n in range(place + 1, len(tokens)) if tokens[n].entry.sha256)
         is_superseded = any(uses_ms[n] >= last_ms for n in newer)

@@ -1,7 +1,8 @@
-"""The cluster's tokens by name, their tombstones and their last use. Pure; schema 13.
+"""Stores the cluster's tokens, their tombstones and their last use (since schema 13).
 
-A command replaces all entries of a name, if they are still those that its proposer has
-seen. So the rules for permissions and rotations are not part of the log.
+A command replaces all entries of one token name, by compare-and-set. The proposer
+computes the new entries, so the rules for permissions and rotations are not part of the
+state machine.
 """
 
 from collections import OrderedDict
@@ -17,18 +18,19 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free, of_map
 from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
 
-# The keys of ``marks`` follow.
+# The following constants are the keys of ``marks``, the token store's flags.
 #
-# A secret that the cluster has generated has a prefix, so a lagging replica can tell
-# that it should catch up before it refuses the secret. Certificates, accounts and
-# imported secrets have no such prefix: they are "unmarked". This key announces that the
-# cluster may store unmarked entries from now on. A replica must then be up to date
-# before it refuses a client as unknown.
+# A secret that the cluster has generated has a recognizable prefix. A lagging replica
+# that sees an unknown secret with this prefix knows that it should catch up before
+# refusing the client. Certificates, accounts and imported secrets have no such prefix:
+# they are "unmarked". This flag announces that the cluster may store unmarked entries
+# from now on. A replica must then be up to date before it refuses any client as
+# unknown.
 UNMARKED_ANNOUNCED = "unmarked_announced"
 # This mark says that every member has applied ``UNMARKED_ANNOUNCED``. Only then may
 # certificates, accounts and imported secrets be stored.
 UNMARKED_ALLOWED = "unmarked_allowed"
-# The tokens come from a backup, and no administrator has reviewed them.
+# Set if the tokens come from a backup, and no administrator has reviewed them yet.
 RESTORED = "restored"
 # When the restored backup was saved; 0 if the tokens come from a surviving replica.
 SAVED_MS = "saved_ms"
@@ -50,7 +52,7 @@ class Holder(msgspec.Struct, frozen=True, array_like=True):
     """The entries that share one token name, oldest first."""
 
     tokens: tuple[StoredToken, ...]
-    # The position of the command that has set them.
+    # The log position of the command that stored these entries.
     position: int
 
 
@@ -74,7 +76,7 @@ class StoredTokens(Store):
         # entries of the tokens file.
         self.used_ms: OrderedDict[str, int] = OrderedDict()
         self.marks: dict[str, int] = {}
-        # The entries that the present log entry has added, changed or removed.
+        # The token entries that the current log entry has added, changed or removed.
         self.changed: list[TokenEntry] = []
 
     @property
@@ -147,7 +149,10 @@ class StoredTokens(Store):
         return Outcome(Code.OK)
 
     def mark(self, position: int, command: MarkTokens) -> Outcome:
-        """Set or clear a flag of the store. It keeps the position of its first set."""
+        """Set or clear a flag.
+
+        Its value is the log position at which it was first set.
+        """
         if command.is_set:
             self.marks.setdefault(command.mark, position)
         else:
@@ -158,7 +163,8 @@ class StoredTokens(Store):
         """Mark the tokens for review, as a restore brings back removed tokens."""
         self.marks.pop(COUNTED_SINCE_MS, None)
         had_tokens = self.marks.pop(LEFT_OUT, 0) or self.holders or self.removed
-        # If an earlier restore still awaits its review, its time stays.
+        # If an earlier restore has not been reviewed yet, keep that restore's backup
+        # time.
         if had_tokens and RESTORED not in self.marks:
             self.marks |= {RESTORED: position, SAVED_MS: saved_ms}
 
