@@ -14,14 +14,16 @@ from registry.wire.times import time_of
 SAME_BACKUP_MS = 30_000
 # Backups count as scheduled if two consecutive gaps differ by at most this share.
 EVEN_SHARE = 0.1
-# One backup may be missed, and the next may take a little longer.
+# A backup is overdue after this many usual gaps. That allows for one missed backup, and
+# for the next backup to take a little longer.
 OVERDUE_AFTER_GAPS = 2.5
 
 
 def last_backup(saved_ms: Iterable[int], now_ms: int) -> LastBackup | None:
-    """Return the last backup's age and whether the next is overdue, or None if none.
+    """Return the last backup's age, and whether the next backup is overdue.
 
-    ``saved_ms`` holds the times of the latest backups, oldest first.
+    ``saved_ms`` holds the times of the latest backups, oldest first. Returns None if
+    there has been no backup.
     """
     if not (times := list(saved_ms)):
         return None

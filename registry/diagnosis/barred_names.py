@@ -58,7 +58,7 @@ def barred_findings(
 def stand_in_findings(
     catalog: Catalog, name: str, sees: Callable[[str], bool]
 ) -> Iterator[Finding]:
-    """Yield findings for names that a service's stand-ins are blocked from."""
+    """Yield a finding for each name that a failover's stand-ins are blocked from."""
     view = catalog.service(name)
     every = (one.registration for one in (view.every() if view else ()))
     bars = (bar for r in every if r.bars and r.datacenter for bar in _relevant_bars(r))
@@ -73,7 +73,11 @@ def stand_in_findings(
 
 
 def _relevant_bars(registration: Registration) -> list[Bar]:
-    """Return the bars to report. A SPELLING bar hides other bars on that name."""
+    """Return the name blocks (bars) to report for a registration.
+
+    If a name is blocked because another service spells it alike (SPELLING), other
+    blocks on that name are left out.
+    """
     bars = registration.bars
     spelled = {bar.name for bar in bars if bar.tag == SPELLING}
     return [bar for bar in bars if bar.tag == SPELLING or bar.name not in spelled]

@@ -18,7 +18,8 @@ from registry.wire.findings import Finding
 
 # A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED: Final = "not_offered"
-# Features that need permissions for keys and a finalized upgrade.
+# The features that a client can use only with permissions for keys, and after the
+# cluster's upgrade is finalized.
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has deregistered a live registration that another machine had made.
 ENDED_BY_OTHER: Final = "ended_by_other"
@@ -26,7 +27,8 @@ ENDED_BY_OTHER: Final = "ended_by_other"
 KEYS_UNKNOWN_TOKEN: Final = "keys_unknown_token"
 # A write of a key that was refused because no entry of the tokens file has `backup`.
 KEYS_NEED_BACKUP: Final = "keys_need_backup"
-# Code of the finding that reports troubles with the subject TOKEN.
+# The code of the finding that clients use tokens which this cluster does not know. It
+# is made from the CLUSTER_REPLACED troubles whose subject is TOKEN.
 TOKENS_LOST = "tokens_lost"
 # These findings concern clients. They do not mean that the cluster is unhealthy.
 CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP, TOKENS_LOST)
@@ -37,7 +39,7 @@ HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 TOKEN = "token"
 
-# How many troubles of each code are kept.
+# The most troubles of each code that are kept. Beyond that, the oldest is dropped.
 KEPT = 500
 FORGOTTEN_AFTER_S = {
     NOT_OFFERED: 600.0,
@@ -46,7 +48,8 @@ FORGOTTEN_AFTER_S = {
     ENDED_BY_OTHER: 3_600.0,
     CLUSTER_REPLACED: 1_800.0,
 }
-# A request is reported from this count on. A person may well try twice by hand.
+# A request becomes a finding once it has been seen this many times. Twice is not
+# enough, as a person may try twice by hand.
 OFTEN = 3
 MAX_NAMED = 5
 
@@ -59,7 +62,7 @@ def trouble_of(
 
 
 class ClientTroubles:
-    """Counts the troubles at one replica. When full, it drops the oldest."""
+    """Counts one replica's *troubles*: requests that suggest a misconfigured client."""
 
     def __init__(self) -> None:
         # For each code, maps a trouble to its count and the time it was last seen. The
@@ -127,8 +130,8 @@ def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """Yield findings if clients remember a previous cluster.
 
-    One wrong id or one old watcher proves nothing, and neither does a person's second
-    try.
+    A single unknown id or a single outdated watcher is not enough evidence, even if a
+    person sends the request twice.
     """
     tokens = Counter({one: n for one, n in counts.items() if one.subject == TOKEN})
     if tokens.total() >= OFTEN:
@@ -155,8 +158,8 @@ def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """Yield a finding if machines keep deregistering each other's services.
 
-    An operator is not reported: they remove each registration only once, and have none
-    of their own removed.
+    An operator's cleanup is not reported: an operator removes each registration only
+    once, and owns no registrations that others remove.
     """
     both = {one.client for one in counts} & {one.owner for one in counts}
     found = [

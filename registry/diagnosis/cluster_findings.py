@@ -37,7 +37,8 @@ def cluster_findings(
     # the advice for stopped replicas could lose writes here.
     apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
-    # Otherwise this replica's own complaint covers it.
+    # If this replica reports OTHER_HISTORY about itself, that finding already covers
+    # the following problems.
     if rules.OTHER_HISTORY not in degraded:
         for member in apart:
             text = f"{member.node_id} and {me} have acknowledged different"
@@ -55,7 +56,7 @@ def cluster_findings(
         if rules.LAGGING in said or (
             member.node_id == me and rules.LAGGING in degraded
         ):
-            continue  # The member's own complaint covers it.
+            continue  # The member already reports that it lags.
         if behind := rules.behind(member.node_id, view.lag_of(member)):
             yield from _about(member.node_id, behind)
     same_tokens = {m.node_id: vitals.same_tokens.get(m.node_id) for m in view.members}

@@ -1,17 +1,20 @@
-"""Evidence that a new, empty cluster has taken the place of another one.
+"""Collects evidence that a new, empty cluster has replaced another cluster.
 
-If all replicas lose their disks, they found a cluster that looks like a first
+If all replicas lose their disks, they create a cluster that looks like a first
 installation. Only the state that clients remember can reveal the loss:
 
-- A watcher names another cluster, or an index that this one never had.
+- A watcher sends another cluster's id, or a log index that this cluster never had.
 - A heartbeat names an id that this cluster never had. That is evidence if the id is a
-  UUID, as the registry and the library make them, or if nothing has registered here
-  yet. Other ids may be the mistakes of clients that have registered here.
-- A client has a token that a cluster has made, but not this one. Such a client never
-  recovers by itself, so this counts at any age of the cluster, and after a restore.
+  UUID (the registry and the library generate UUIDs), or if nothing has registered here
+  yet. Any other unknown id may simply be a mistake by a client that has registered
+  here.
+- A client sends a token that some other cluster has issued. Such a client never
+  recovers by itself, so this counts as evidence however old the cluster is, and also
+  after a restore.
 
-Eureka's renewals are no evidence: its clients may begin with one, and register after
-the 404. `client_troubles` keeps the evidence, and evaluates it across all replicas.
+Eureka's renewals are no evidence, because a Eureka client may start with a renewal, and
+register only after getting a 404. `client_troubles` stores the evidence, and evaluates
+it across all replicas.
 """
 
 import re

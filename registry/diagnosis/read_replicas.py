@@ -17,13 +17,16 @@ UNFED = "read_replica_unfed"
 BEHIND = "read_replica_behind"
 TOKENS = "read_replica_tokens"
 VERSION = "read_replica_version"
-# The single code for all problems that a member could have, too.
+# One shared code for all the problems that are not specific to read replicas.
 PROBLEM = "read_replica_problem"
 CODES = (UNFED, BEHIND, TOKENS, VERSION, PROBLEM)
 
 
 def read_replica_findings(cluster: Cluster) -> Iterator[ClusterFinding]:
-    """Yield the read replicas' problems. A silent one counts as removed, not faulty."""
+    """Yield the problems of the read replicas.
+
+    A read replica that has gone silent counts as removed, and gets no finding.
+    """
     for one in cluster.read_replicas:
         is_own = one.node_id == cluster.node_id
         if is_own or rules.is_heard(one.connected, one.contact_age_ms):

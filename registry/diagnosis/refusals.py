@@ -27,7 +27,7 @@ MAX_REDACTED_CHARS = 2_000
 
 
 class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """Who sent a request, and what it was about as far as it could be parsed."""
+    """The sender of a request, and its subject as far as that could be parsed."""
 
     # The client's address, or that of a proxy in between.
     peer: str
@@ -39,7 +39,7 @@ class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class Refusal(Sent, frozen=True, gc=False, kw_only=True):
-    """One write that was answered with an error."""
+    """One write that got an error response."""
 
     at_ms: int
     code: str
@@ -76,7 +76,7 @@ class Refusals:
         self._kept.append(cut(refusal))
 
     def has_just(self, peer: str, code: str) -> bool:
-        """Return whether the newest refusal has the same client and code."""
+        """Return True if the newest refusal has this client address and code."""
         last = self._kept[-1] if self._kept else None
         return last is not None and (last.peer, last.code) == (peer, code)
 

@@ -1,13 +1,14 @@
 """Refusals of known tokens: those that were removed, or have expired.
 
-Their clients keep running on cached instance lists, so nothing else shows the trouble
-until an instance moves. Each replica counts the refusals that it has sent, and the
-command line asks all replicas. Unknown tokens never get here, so an attacker cannot
-flood these tables.
+Clients with such a token keep running on cached instance lists, so nothing else shows
+the trouble until an instance moves. Each replica counts the refusals that it has sent,
+and the command line asks all replicas. Unknown tokens never get here, so an attacker
+cannot flood these tables.
 
-The refusal of an account's token is counted only if its signature was verified. If the
-removed entry was in the file, or was its issuer's last entry, a replica recognizes only
-the tokens that it has accepted since it started.
+The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
+counted only if its signature was verified. There are two cases in which a replica
+recognizes a removed token only if it has accepted that token since it started: the
+token's entry was in the tokens file, or it was the last entry for the token's issuer.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,7 +22,8 @@ from registry.wire.explanations import EndReason, RefusedToken, RefusedTokens
 from registry.wire.findings import Finding
 
 TOKEN_REFUSED = "token_refused"
-# Longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.
+# A token counts as still being refused for this long after its last refusal. This is
+# longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.
 RECENT_S = 150
 MAX_TOKENS = 500
 # The most client addresses kept for each token.
@@ -35,7 +37,7 @@ _ENDED = {"removed": "was removed", "expired": "has expired"}
 
 
 class FormerToken(NamedTuple):
-    """A token that was valid once. ``name`` is empty if the replica has lost it."""
+    """A token that used to be valid. ``name`` is empty if it is no longer known."""
 
     name: str
     reason: EndReason
@@ -71,7 +73,10 @@ class TokenRefusals:
             self._heartbeats.put(key, (token, at_ms))
 
     def of_heartbeats(self, ids: Iterable[str], after_ms: int) -> FormerToken | None:
-        """Return the token of a heartbeat for these ids refused since ``after_ms``."""
+        """Return the token of a refused heartbeat for any of these ids, or None.
+
+        Only refusals since ``after_ms`` count.
+        """
         found = filter(None, (self._heartbeats.get(i[:MAX_ID_CHARS]) for i in ids))
         return next((token for token, at_ms in found if at_ms >= after_ms), None)
 

@@ -1,8 +1,8 @@
 """The rules that judge one replica, for `registry doctor` and `GET /cluster` alike.
 
-The rules take plain values. The server has them in its view of the cluster. The doctor
-reads them from each replica's document, where older releases leave some out: None means
-"not reported", and is never a problem here.
+The rules take plain values. The server gets these values from its view of the cluster,
+and `registry doctor` from each replica's `GET /cluster` response. Older releases leave
+some values out. So None means "not reported", and never counts as a problem.
 
 The command line loads this module, so it imports nothing of the server.
 """
@@ -25,9 +25,11 @@ MIB = 1024 * 1024
 DISK_NEARLY_FULL_BYTES = 256 * MIB
 # Warn early: below 100 free inodes, a replica refuses writes.
 INODES_NEARLY_USED = 1_000
-# For comparison: the election timeout is 300 ms, and etcd warns above 10 ms.
+# A disk counts as slow if the p99 of its fsyncs exceeds this. For comparison: the
+# election timeout is 300 ms, and etcd warns above 10 ms.
 SLOW_SYNC_MS = 100.0
-# A complaint is omitted if the replica also reports one of these more specific codes.
+# Maps a problem code to more specific codes. The general problem is not shown if the
+# replica also reports one of the specific ones.
 SUPERSEDED_BY = {
     "disk_low": frozenset(
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
@@ -36,14 +38,17 @@ SUPERSEDED_BY = {
     # The advice for logs_not_shipped is to try a login, which could lock the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }
-# Complaints that say why a replica has not caught up.
+# The problem codes that already explain why a replica has not caught up.
 EXPLAINED = frozenset({OTHER_HISTORY, "removed", "rolled_back"})
 
 NO_LEADER = finding("no_leader", "there is no leader now, so writes wait")
 
 
 def is_heard(connected: bool, contact_age_ms: float | None) -> bool:
-    """True if a member has sent a message recently. A hung process stays connected."""
+    """True if a member is connected and has sent a message recently.
+
+    The connection alone is not enough, as a hung process stays connected.
+    """
     return connected and (contact_age_ms or 0) < HEARD_WITHIN_MS
 
 

@@ -1,4 +1,4 @@
-"""Finds instances that may be dead while another service answers their checks."""
+"""Finds instances that may be dead, while another service passes their checks."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -15,8 +15,9 @@ MAX_ADDRESSES, MAX_AT_EACH = 1_000, 8
 def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
     """Yield listed, probed instances whose address another service registered later.
 
-    With exclusive addresses, such an instance remains only if the later service's token
-    could not prove that the instance belongs to another pod.
+    An exclusive registration normally ends the older registrations at its address. The
+    older instance then remains only if the later service's token could not prove that
+    the instance belongs to another pod.
     """
     addresses = catalog.instances.addresses
     for host, port in islice(addresses.shared, MAX_ADDRESSES):
@@ -32,7 +33,8 @@ def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
 
 def _may_be_dead(older: Instance, newer: Instance) -> bool:
     old, new = older.registration, newer.registration
-    # Skip cases that are handled elsewhere. A sync removes its own copies. An instance
-    # next to an exclusive registration must have registered again, so it is alive.
+    # Skip the cases that are handled elsewhere. A sync removes its own copies. And an
+    # exclusive registration ends the others at its address, so an instance that is
+    # still there must have registered again, and is alive.
     is_judged = old.copy is not None or new.exclusive or (old.pod and new.pod)
     return older.status is Status.HEALTHY and old.is_probed and not is_judged

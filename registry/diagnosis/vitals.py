@@ -33,7 +33,7 @@ class Vitals:
     secured_by: Mapping[str, str] = field(default_factory=dict)
     # The IP address of each member that is connected, by id.
     ip_addresses: Mapping[str, str] = field(default_factory=dict)
-    # What exactly is wrong, for codes in ``degraded`` that have several causes.
+    # Maps a problem code in ``degraded`` to its exact cause, if it can have several.
     reasons: Mapping[str, str] = field(default_factory=dict)
     # This setting must be the same at all replicas.
     consul_agent_per_machine: bool = False

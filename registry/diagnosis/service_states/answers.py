@@ -160,7 +160,7 @@ def _has_setbacks(verdict: ServiceVerdict) -> bool:
 
 
 def link_in(runbook: str) -> str | None:
-    """Return a runbook if it is a link that is safe to follow."""
+    """Return the runbook text if it is a link that is safe to follow, else None."""
     text = runbook.strip()
     return text if _LINK.fullmatch(text) and text.isprintable() else None
 

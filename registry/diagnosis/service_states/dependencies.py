@@ -1,7 +1,7 @@
 """Builds the responses about outages and callers, limited to what the client may see.
 
-The name of a caller counts as the name of a service: a client that may not discover it
-learns only that there is such a caller.
+A caller's name is protected like a service's name. A client without the permission to
+discover that name learns only that some caller exists.
 """
 
 import shlex
@@ -65,7 +65,8 @@ from registry.wire.traffic import CallerWithoutPolicies, Protocol
 
 MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
-# An unknown name is shown for this long after its last lookup.
+# A name that callers look up, but that no service has, is shown for this long after its
+# last lookup.
 UNKNOWN_FOR_MS = 3_600_000
 # A caller that is silent for this long counts as stopped. Even for a busy caller, the
 # stored time of its last lookup can be 23 s old.
@@ -73,7 +74,8 @@ STOPPED_AFTER_MS = 60_000
 # A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-# No instance causes these outages, so the problem's text is shown as the cause.
+# Maps the problems that no instance causes to their kind of cause. For these outages,
+# the problem's text is shown as the cause.
 _KINDS = {
     ProblemCode.UNROUTED: CauseKind.POLICY,
     ProblemCode.CALLS_FAIL: CauseKind.CALLS,
@@ -81,7 +83,10 @@ _KINDS = {
 
 
 class Dependencies:
-    """Builds the response to one request. ``Suggestions`` fills in ``nearest``."""
+    """Builds the response to one request about outages or callers.
+
+    The responses' field ``nearest`` is left empty, for ``Suggestions`` to fill in.
+    """
 
     def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context
@@ -95,7 +100,7 @@ class Dependencies:
         self._sees = sees
 
     async def outages(self, limit: int) -> OutageList:
-        """Return the services that are down, and the unknown names."""
+        """Return the services that are down, and looked-up names that do not exist."""
         catalog, lane = self._catalog, self._lane
         found = await down_of(self._context, self._versions, self._sees)
         down = [self._down(one) async for one in lane.paced(found[:limit])]
@@ -174,7 +179,7 @@ class Dependencies:
         return named[:MAX_NAMED_CALLERS], len(found)
 
     def finding(self, name: str) -> Finding | None:
-        """Return what `registry why` says first about a name."""
+        """Return the first finding that `registry why` shows for a name, or None."""
         if not self._sees(name):
             return None
         verdict = self._verdict(name)
@@ -232,7 +237,9 @@ class Dependencies:
         if (there := datacenter_of(name)) and there in failovers.datacenters():
             return 0  # Only that datacenter knows whether the service exists.
         callers = self._of(name)
-        if self.policy_failover(name):  # Only callers that ignore policies get nothing.
+        # The policy's failover serves this name, so only callers that ignore policies
+        # get nothing.
+        if self.policy_failover(name):
             callers = [
                 c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
             ]
@@ -313,11 +320,12 @@ class Dependencies:
         )
 
     def _is_dismissed(self, one: Dependency) -> bool:
-        """True if the caller or the called service is dismissed, and lookups stopped.
+        """True if a caller's lookups have stopped, and a dismissal explains that.
 
-        The catalog keeps the callers of a dismissed service, as it may come back, and
-        does not store the time of a dismissal. So only the lack of recent lookups shows
-        that they have stopped.
+        The dismissed outage can be the caller's own, or that of the called service. The
+        catalog keeps the callers of a dismissed service, as the service may come back,
+        and does not store the time of a dismissal. So only the lack of recent lookups
+        shows that a caller has stopped.
         """
         (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)
         is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS

@@ -1,23 +1,27 @@
-"""Follows a service's failing calls down the chain, to the service that causes them.
+"""Follows a service's failing calls through its dependencies, to find the cause.
 
-A *symptom* is a group of bad (failed or slow) calls to a service that began together.
-The bad calls that it makes to other services *explain* them if all of this holds:
+A *symptom* is a group of bad (failed or slow) calls to a service that began at the same
+time. The service's own bad calls to other services *explain* the symptom if all these
+rules hold:
 
-1. Both began at about the same time. That leaves out an optional dependency that has
-   failed for days.
-2. There are enough of them, as each request that a dependency fails has made a bad
-   call. So the origin stands out even in a cycle. Behind a cache, a few calls can fail
-   many requests; they count if most of them fail, and the chain ends there.
-3. Slow calls explain only a symptom whose callers wait, too.
-4. Nothing suggests that the caller itself is at fault, as when the other service works
-   for its other callers, and this caller reaches no service at all.
+1. The symptom and the explanation began at about the same time. That leaves out an
+   optional dependency that has been failing for days.
+2. The explanation has enough bad calls, since each request that fails because of a
+   dependency has made at least one bad call. This rule finds the origin even if the
+   services call each other in a cycle. Behind a cache, a few bad calls can fail many
+   requests. So a few calls also count if most of them fail and the called service has
+   no explanation of its own.
+3. Slow calls explain a symptom only if the symptom's calls take long, too.
+4. Nothing suggests that the calling service itself is at fault. It is probably at fault
+   if the dependency works for its other callers, while none of this service's own
+   dependencies work for it.
 
-The cause is the first service in the chain whose symptom is not explained. But if that
-service works for other callers, and one version of the last caller has nearly all of
-that caller's errors, the cause is that version.
+The cause is the first service in the chain whose symptom is not explained. There is one
+exception. If that service works for other callers, and nearly all errors of its caller
+in the chain come from one version of that caller, then that version is the cause.
 
-A slow service is explained by the dependency that has become slow, too, and for which
-it waits most of the time. The cause is the last service in that chain.
+A slow service is explained by a dependency that has also become slow, and for which the
+service waits most of the time. The cause is the last service in that chain.
 """
 
 from collections.abc import Iterable, Iterator
@@ -44,26 +48,28 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, LikelyCause, ProblemCode
 from registry.wire.times import time_of
 
-# For rule 1: how much earlier or later than its symptom an explanation may begin. Pools
-# and caches delay the symptom, and a longer timeout delays the explanation's report.
+# How much earlier or later than a symptom the bad calls that explain it may begin (rule
+# 1 above). Connection pools and caches delay the symptom, and a longer timeout delays
+# the report of the explaining calls.
 EARLIER_MS, LATER_MS = 120_000, 75_000
-# For rule 2: the minimum share of a symptom's bad calls that all explanations together
-# must cover, and that each one must cover.
+# The least share of a symptom's bad calls that all its explanations together must
+# cover, and that each single explanation must cover (rule 2 above).
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
-# If start times are unknown, an explanation may have at most this many times as many
-# bad calls as the symptom.
+# If the start times are unknown, an explanation may have at most MAX_TRIES times as
+# many bad calls as its symptom, which allows for retries.
 MAX_TRIES = 4
-# A symptom needs MIN_BAD bad calls. Fewer count only if they are MOST_SHARE of all.
+# A symptom needs MIN_BAD bad calls. Fewer bad calls are enough only if they make up at
+# least MOST_SHARE of all calls.
 MIN_BAD, MOST_SHARE = 10, 0.5
-# A service whose callers send no reports has no symptom. Its own failing calls serve as
-# one for this long after they began.
+# If a service's callers send no reports, the service has no symptom. Its own failing
+# calls to other services are then used as the symptom, for this long after they began.
 UNREPORTED_MS = 1_800_000
 # A version is blamed only if it has at least this share of its service's errors.
 VERSION_SHARE = 0.9
 # Limits of one search: symptoms tried, services visited, dependencies per service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
-# The most dependencies that rule 4 compares, and the most intermediate services that a
-# message names.
+# The most callers or dependencies that are checked for working calls (rule 4 above),
+# and the most intermediate services that a message names.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
@@ -126,7 +132,10 @@ class LikelyCauses:
         return step if is_most else None
 
     def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
-        """Yield a few symptoms: one caller may have failed long before the others."""
+        """Yield a few groups of bad calls to the service, one for each start time.
+
+        There can be several, as one caller may have failed long before the others.
+        """
         onsets: list[BadCalls] = []
         for one in self._incoming(verdict.name):
             if len(onsets) < MAX_SYMPTOMS and not _pooled(onsets, one).bad:
@@ -168,7 +177,10 @@ class LikelyCauses:
         return sorted(found, key=lambda one: -one.calls.since_ms)
 
     def _matching(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Return the service's bad calls that explain a symptom by rules 1 to 3."""
+        """Return the service's own bad calls that explain a symptom by rules 1 to 3.
+
+        The rules are in the module's docstring.
+        """
         found: dict[str, _Step] = {}
         for one in sorted(self._outgoing(service), key=lambda one: -one.calls.bad):
             if _fits(one.calls, symptom):
@@ -187,9 +199,9 @@ class LikelyCauses:
         return not any(_fits(one.calls, step.calls) for one in made)
 
     def _credible(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Return the explanations that pass all four rules.
+        """Return the explanations that pass all four rules of the module's docstring.
 
-        The last calls of a service that is gone explain nothing.
+        If the service no longer runs, its last calls do not count as an explanation.
         """
         verdict = self._verdict(service)
         if not verdict.tally.listed and not _is_down_by_checks(verdict):
@@ -209,7 +221,10 @@ class LikelyCauses:
         ]
 
     def _search(self, victim: _Step) -> _Step | None:
-        """Follow the best explanations first; return the step to the cause."""
+        """Search the chains of dependencies, the best explanation first.
+
+        Return the chain's last step, whose service is the cause.
+        """
         order = count()
         queue: list[tuple[float, int, _Step]] = [(-1.0, next(order), victim)]
         seen: set[str] = set()
@@ -230,7 +245,7 @@ class LikelyCauses:
         return None
 
     def _is_settled(self, cause: _Step) -> bool:
-        """False while reports of the cause's own calls may still arrive."""
+        """True once the suspected cause's own outgoing calls have been reported."""
         is_empty = not self._verdict(cause.service).tally.listed
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
@@ -248,7 +263,8 @@ class LikelyCauses:
     def _bad_version(self, service: str, onset_ms: int) -> str:
         """Return the version that has nearly all of a service's errors, or ''.
 
-        It must compare worse than the others, be new, or get at most half of the calls.
+        To be blamed, the version must also be judged worse than the other versions, or
+        be new, or get at most half of the calls.
         """
         suspects = [version for version, _ in self._versions.comparisons.worse(service)]
         suspects.append(new_version(self._catalog, service, onset_ms))
@@ -300,7 +316,10 @@ class LikelyCauses:
 
 
 def _is_down_by_checks(verdict: ServiceVerdict) -> bool:
-    """True if a service is unhealthy or crashing, as a bad dependency can cause."""
+    """True if a service is down because it is unhealthy or keeps crashing.
+
+    A failing dependency can cause both.
+    """
     codes = ProblemCode.UNHEALTHY, ProblemCode.CRASHING
     return verdict.health is HealthState.DOWN and verdict.problems[0].code in codes
 
@@ -327,9 +346,13 @@ def _are_most(calls: BadCalls) -> bool:
 
 
 def _fits(calls: BadCalls, symptom: BadCalls) -> bool:
-    """True if these bad calls could explain the symptom by rules 1 and 3."""
+    """True if these bad calls could explain the symptom by their time and kind.
+
+    These are rules 1 and 3 of the module's docstring.
+    """
     if calls.are_slow and not symptom.wait:
         return False
-    if not symptom.since_ms:  # Both must have begun before this replica's records.
+    # The symptom began before this replica's records, so the calls must have, too.
+    if not symptom.since_ms:
         return not calls.since_ms and calls.bad <= MAX_TRIES * symptom.bad
     return -EARLIER_MS <= calls.since_ms - symptom.since_ms <= LATER_MS

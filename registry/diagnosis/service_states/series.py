@@ -1,9 +1,9 @@
 """Computes the per-service metrics, and chooses which services get them.
 
-An alert resolves when its series disappears. So a service in trouble keeps its series
-even if newer services of the same rank compete for it, and services that are down have
-a separate limit. All values describe the whole cluster: every replica exports the same,
-and Prometheus rules must not sum them.
+An alert resolves when its series disappears. The number of series is limited, so a
+service in trouble keeps its series even if other services get into equal trouble later.
+Services that are down have a separate limit. All values describe the whole cluster:
+every replica exports the same values, and Prometheus rules must not sum them.
 """
 
 from collections import Counter
@@ -64,8 +64,8 @@ _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOW
 class ServiceSeries:
     """Chooses the services that get series, and computes their samples.
 
-    At most ``max_others`` services that are not down get series, and at most twice as
-    many versions.
+    At most ``max_others`` services that are not down get series, and at most ``2 *
+    max_others`` versions get series.
     """
 
     def __init__(
@@ -86,7 +86,8 @@ class ServiceSeries:
         versions, and services without a problem, unless they are slow or have just
         recovered.
         """
-        # While a replica replays its log, it would show long-past outages (I10).
+        # While a replica replays its log, it would show long-past outages as current
+        # (see invariant I10 in docs/internals/architecture.md).
         if not self._context.view().caught_up:
             return {}
         survey = await survey_of(self._context, self._versions, lambda _: True)
@@ -120,7 +121,10 @@ class ServiceSeries:
     async def _causes(
         self, shown: dict[str, ServiceVerdict], *, with_details: bool
     ) -> Samples:
-        """Sample likely causes. Without details, name only causes that have series."""
+        """Return the samples of the metric that names each service's likely cause.
+
+        Without details, a cause is named only if that service has series itself.
+        """
         now_ms = self._context.clock.wall_ms()
         causes = LikelyCauses(self._catalog, self._versions, now_ms)
         found: dict[tuple[str, ...], float] = {}
@@ -132,7 +136,10 @@ class ServiceSeries:
         return {"registry_service_likely_cause": found}
 
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
-        """Sample the versions of called services, multi-version services first."""
+        """Return the per-version samples of the services that have had calls.
+
+        If not all fit, services with several versions are preferred.
+        """
         several, single, count = [], [], 0
         called = filter(
             self._versions.last_minute.has_calls, [v.name for v in verdicts]
@@ -163,9 +170,9 @@ class ServiceSeries:
         """Choose up to ``limit`` services in this state to get series.
 
         Prefer services with callers, then services that had series at the last scrape,
-        then the oldest problems. Two rules come before those. Degraded services without
-        a leader go first, as they are the only degraded ones that page. Failed-over
-        services go last, as many of them share one ticket.
+        then the oldest problems. Two rules take precedence over this order. Degraded
+        services without a leader go first, as only they cause an urgent alert while
+        degraded. Failed-over services go last, as one alert covers many of them.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
         ranked: list[tuple[bool, bool, bool, bool, int, str, ServiceVerdict]] = []
@@ -187,7 +194,10 @@ class ServiceSeries:
         return first
 
     async def _recovered(self, survey: Survey) -> list[str]:
-        """Return the just recovered services, whose next outage is a relapse."""
+        """Return the services that have just recovered from an outage.
+
+        Another outage of such a service would count as a relapse.
+        """
         called, down = self._catalog.callers.of_service, {v.name for v in survey.down}
         relapses = dict(self._catalog.setbacks.relapses.entries)
         ranked: list[tuple[bool, int, str]] = []

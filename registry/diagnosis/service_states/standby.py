@@ -1,4 +1,4 @@
-"""Checks whether a service depends on another datacenter, and its link is current."""
+"""Checks if a service relies on another datacenter, and if that link is current."""
 
 from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.reach import would_reach
@@ -21,11 +21,11 @@ def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """Return the remote datacenter if, by design, it alone serves a name; else ''.
+    """Return the datacenter that by design is the only one to serve a name, or ''.
 
-    Such a service never counts as down here, so the link's alert must page for it.
-    While ``shop`` has an available instance here, ``shop@west`` is only a fallback for
-    its policy.
+    Such a service never counts as down in this datacenter, so the link's alert must
+    page if the link fails. ``shop@west`` is not such a service while ``shop`` has an
+    available instance here: it is then only a fallback in the policy of ``shop``.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
@@ -33,7 +33,7 @@ def only_there(catalog: Catalog, name: str) -> str:
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)
-    # All local instances are ejected.
+    # The service has local instances, and is failed over only because all are ejected.
     if outage is None and catalog.instances.service(name):
         return ""
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED

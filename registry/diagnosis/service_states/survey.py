@@ -34,8 +34,9 @@ _ORDER = {health: place for place, health in enumerate(HealthState)}
 class Survey:
     """The states of all services that a client may discover."""
 
-    # The services that have a problem, or that list none of their instances. The
-    # worst come first, and among equals those with callers, then the newest.
+    # The services that have a problem, or that list none of their instances. The worst
+    # come first, and within one state, services with callers and then the newest
+    # problems.
     unwell: list[ServiceVerdict]
     # The number of services in each state. It covers the services that are in
     # ``unwell`` or have an instance.
@@ -106,7 +107,10 @@ async def down_of(
 
 
 def together(down: Iterable[ServiceVerdict]) -> Together | None:
-    """Return the largest group that went down together, or None if it is small."""
+    """Return the largest group of services that went down at about the same time.
+
+    Returns None if it has fewer than MIN_TOGETHER services.
+    """
     in_order = sorted(down, key=lambda one: (since_ms(one), one.name))
     times = list(map(since_ms, in_order))
     count = first = first_of_most = 0

@@ -8,8 +8,9 @@
 A service that is failed over is degraded instead of down, as long as the failover
 really serves its callers. A service of another datacenter never has a problem here.
 
-The leader expires old losses and relapses through the log. Only failovers and calls
-depend on the local clock. So replicas with the same catalog and the same reports agree.
+The leader expires old losses and relapses through the log. Only the judgement of
+failovers and of reported calls depends on the local clock. So replicas with the same
+catalog and the same reports agree.
 """
 
 from collections import Counter
@@ -47,12 +48,17 @@ from registry.wire.states import HealthState, ProblemCode, Slowness
 
 # Calls count as failing if both this share and this number failed in the last minute.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
-# The same thresholds for hung calls. They are higher, as hedged calls can look hung.
+# Calls count as hanging if both this share and this number hung in the last minute.
+# These thresholds are higher than those for errors, as hedged calls can look hung.
 HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
 class Problem(Struct, frozen=True, gc=False):
-    """One problem of a service. ``cause`` belongs to the instance at ``address``."""
+    """One problem of a service.
+
+    If an instance caused the problem, ``address`` is its address, and ``cause`` says
+    what happened to it.
+    """
 
     code: ProblemCode
     # When the problem began; 0 if that is not known.
@@ -170,7 +176,8 @@ def verdict_of(
 def is_plain(catalog: Catalog, service: StoredService) -> bool:
     """True if a service lists all its instances, and as many as are expected.
 
-    Then only its setbacks, its routes and its calls can be a problem.
+    Such a service can still have a problem with recent crashes or losses, with its
+    routes, or with its calls.
     """
     if service.healthy < len(service.shown) or service.cut_off:
         return False
@@ -212,7 +219,8 @@ class _Judge:
             health, problems = self._failed_over(failover, outdated_ms)
         else:
             health, problems = self._health()
-            if health is HealthState.DOWN:  # Keep alerting on a missing leader, too.
+            # A service that is down must keep its alert about a missing leader.
+            if health is HealthState.DOWN:
                 problems += tuple(self._of_election())
         # Calls are reported under the service that received them. So during a policy
         # failover, judge by the calls to the failover target, and ignore the trial
@@ -237,13 +245,14 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        # Errors at a shared failover target may come from other callers. A local target
-        # pages for them itself, but a remote one never does.
+        # Calls that fail at the failover service may come from that service's other
+        # callers. A local failover service pages for its failing calls itself, but a
+        # remote service never pages.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
-        # A service that expects 0 instances is not down when its own instances fail
-        # calls, just as when they crash.
+        # A service that expects 0 instances does not count as down when its instances
+        # crash. So it does not count as down when they fail calls either.
         is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
         is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
         return is_excused or is_settled or is_remote(self._name)
@@ -260,7 +269,8 @@ class _Judge:
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         gaps = self._reach.gaps
-        # Calls for the leader cannot fail over, so they count like ordinary calls.
+        # Find the routes without an instance that make the service down: the default
+        # route, and routes to the service's leader, as those calls cannot fail over.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -288,7 +298,8 @@ class _Judge:
         if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
-        # Without callers, it is no problem that ordinary calls would fail.
+        # If the default route has no instance, the service has no callers at this
+        # point. So that gap is not shown as a problem.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
@@ -310,8 +321,9 @@ class _Judge:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
-        # Not with a standby: the service would then count as down between its crashes,
-        # but only as degraded during them.
+        # A crashing service is not down if another datacenter can take over. It would
+        # otherwise be down between its crashes, but only degraded (failed over) during
+        # them.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if self._all_fail() and (self._tally.listed or self._misses_failover()):
@@ -361,7 +373,8 @@ class _Judge:
     def _crashing(self, present: Outage | None) -> Problem | None:
         """Return a CRASHING problem if outages or crashes keep recurring.
 
-        ``present`` is the current outage. It counts too, if a failure caused it.
+        ``present`` is the current outage. It counts as one more crash if a failure
+        caused it.
         """
         if self._may_be_empty:
             return None
@@ -383,7 +396,7 @@ class _Judge:
         return Problem(code, found.since_ms, found.cause, found.address, found.count)
 
     def _lists_since(self, at_ms: int) -> bool:
-        """True if a healthy instance has been registered since ``at_ms`` or earlier."""
+        """True if some healthy instance was already registered at ``at_ms``."""
         instances = self._service.shown.values() if self._service else ()
         return any(
             i.status is Status.HEALTHY and began_ms(i) <= at_ms for i in instances
@@ -394,7 +407,8 @@ class _Judge:
             if one.count >= CRASHES:
                 code = ProblemCode.CRASHING
                 return Problem(code, 0, one.cause, one.address, one.count)
-        # Before schema 13, or if ``flaps`` is full, only the last failures are known.
+        # Before schema 13, or if ``flaps`` is full, there is no count for each address.
+        # Use the service's last few failures instead.
         if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
             return None
         ((address, count),) = Counter(failures.addresses).most_common(1)
@@ -424,10 +438,10 @@ class _Judge:
             yield _of_breakers(self._cut_off)
 
     def _has_enough(self) -> bool:
-        """True if the expected number is listed. Failed instances then do not matter.
+        """True if as many instances are listed as expected.
 
-        A service that may be empty still has a problem if it has callers and all its
-        instances fail.
+        Failed instances then do not count as a problem. But a service that expects 0
+        instances still has a problem if it has callers, and all its instances fail.
         """
         if self._expectation is None:
             return False
@@ -464,14 +478,14 @@ class _Judge:
         return not (other and is_current(self._catalog, other, self._now_ms))
 
     def _all_fail(self) -> bool:
-        """True if its policy leads ordinary calls to no instance."""
+        """True if the policy routes calls that match no condition to no instance."""
         return any(self._fails(gap) for gap in self._reach.gaps if not gap.route.match)
 
     def _misses_failover(self) -> bool:
-        """True if a service runs only in its failover, and callers get no instance.
+        """True if a service exists only through its failover, and that is empty.
 
-        The catalog records no missed lookups for such a service. An outdated link is
-        not reported here, as it pages by itself.
+        The catalog records no empty lookups for such a service. An outdated link is not
+        reported here, as the link has its own alert.
         """
         others = self._catalog.policies.in_force(self._name).failover
         if not others or self._reach.taken_by or not self._is_called():
@@ -483,8 +497,9 @@ class _Judge:
     def _unrouted(self, gap: Gap, earliest_ms: int = 0) -> Problem:
         """Return the UNROUTED problem for a route that has no instance.
 
-        It dates from the latest of: the policy change, the last unlisting, and the end
-        of leadership.
+        The problem begins at the latest of these times: the last policy change, the
+        last time an instance stopped being healthy, and, for a route to the leader, the
+        loss of the leader.
         """
         election = self._catalog.elections.get(self._name)
         if gap.is_for_leader and election is not None:

@@ -13,7 +13,8 @@ from registry.support.wording.phrases import age, error_text
 from registry.wire.advice import ADVICE
 from registry.wire.states import HealthState, ProblemCode
 
-# Without this note, the cause "lease expired" would suggest a network fault.
+# Appended to a crash's text. Without this note, the cause "lease expired" would suggest
+# a network fault.
 _RESTARTED = (
     "; the program ended without deregistering, and another registration took its place"
 )
@@ -157,7 +158,10 @@ def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
 
 
 def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:
-    """True if leases have expired, and no late heartbeat has brought one back."""
+    """True if leases have expired, and no late heartbeat has revived any of them.
+
+    The program was then restarted, and did not merely lose its connection.
+    """
     if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
         return False
     return not any(

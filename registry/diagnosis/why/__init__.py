@@ -1,1 +1,1 @@
-"""One replica's answer to `registry why`."""
+"""Builds one replica's response to `registry why`."""

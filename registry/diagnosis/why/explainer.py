@@ -79,7 +79,8 @@ MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
 MAX_OF_TOKENS = 5
-# The most instances of a service to search for one that its probe reaches.
+# To detect a blocking network policy, at most this many instances of a service are
+# searched for an instance that health probes can reach.
 MAX_SEARCHED = 200
 
 _WORDS = re.compile(r"[\w.~-]+")
@@ -175,7 +176,8 @@ class Why:
         # Instances with problems come first, so that truncation does not drop them.
         first = (*summary.unwell, *summary.well)[:MAX_INSTANCES]
         machines = await self._machines(match.machines, _ours(first), sees)
-        # Nothing below awaits. The steps above yield only if very many instances match.
+        # The rest of this method does not await, so it sees one state of the catalog.
+        # The steps above yield to the event loop only if very many instances match.
         is_service = match.kind == "service"
         names = (query,) if is_service else tuple(islice(summary.names, MAX_NAMES))
         known = Explanation(query, match.kind, names, self._view(), match.nearest)
@@ -201,7 +203,7 @@ class Why:
         return summary
 
     def _add_instances(self, known: Explanation, sees: Sees) -> None:
-        """Add the drains and shared addresses of the instances in the answer."""
+        """Add the drains and shared addresses of the instances in the response."""
         # Local drains, machines and services do not apply to a remote instance.
         listed = _ours(known.instances)
         known.drains = self._drains(listed)
@@ -259,7 +261,7 @@ class Why:
             known.lost = self._lost(known.query, sees)
 
     def _add_links(self, known: Explanation, sees: Sees, more: list[Finding]) -> None:
-        """Add the links that matter, and why a service does or does not fail over."""
+        """Add the relevant datacenter links, and why a service fails over or not."""
         catalog, query = self.catalog, known.query
         links = [datacenter_of(name) for name in known.names if is_remote(name)]
         found: Iterable[Finding] = ()
@@ -275,7 +277,7 @@ class Why:
         known.of_links = (*found, *more)
 
     def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
-        """Add the service, client's id and sync of each registration in the answer."""
+        """Add each registration's service name, its client's own id, and its sync."""
         ids = (
             *(each.registration.service_id for each in known.instances),
             *chain(*known.sharing.values()),
@@ -338,7 +340,7 @@ class Why:
         return plans_of(registration, self._settings)
 
     def client_id(self, service_id: str) -> str:
-        """Return the id that a registration's client uses, or '' if that is our id."""
+        """Return the id that a registration's client uses; '' if it is the same."""
         registration = self.catalog.last_holder(service_id)
         ids = () if registration is None else self._known_ids(registration)
         return ids[0] if ids else ""
@@ -414,7 +416,10 @@ class Why:
         self, known: Explanation, copies: Collection[Copy], sees: Sees,
         *, is_missing: bool,
     ) -> Iterator[Finding]:  # fmt: skip
-        """Yield findings about syncs. If nothing matched, any sync may be at fault."""
+        """Yield findings about the syncs that are relevant to the query.
+
+        If nothing matched (``is_missing``), any sync may have failed to register it.
+        """
         query, links = known.query, map(link_name, known.links)
         names = dict.fromkeys((*links, *(copy.sync for copy in copies)))
         records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
@@ -453,8 +458,8 @@ class Why:
         service = callee_in(self.catalog, name)
         calls = (CallKind(attributes=dict(one)) for one in routes_of(service.policy))
         *matched, usual = map(service.destination, calls)
-        # idle: versions that only a 0 % split routes to. called: versions that a route
-        # with match conditions leads to.
+        # ``idle`` collects the versions that only a 0 % share of a split leads to.
+        # ``called`` collects the versions that a route with match conditions leads to.
         idle, called = set[str](), set[str]()
         for one in own:
             if any(at.reason(one, at.split.substitutes) != SUBSET for at in matched):
@@ -481,7 +486,7 @@ class Why:
     def _services(
         self, ids: Iterable[ServiceId], names: Iterable[str], sees: Sees
     ) -> dict[ServiceId, str]:
-        """Map each id to its service. Empty if the answer has only one service."""
+        """Map each id to its service. Empty if the response has only one service."""
         holders = filter(None, map(self.catalog.last_holder, ids))
         found: dict[ServiceId, str] = {
             r.service_id: r.name for r in holders if sees(r.name)
@@ -525,9 +530,10 @@ class Why:
     def _troubles(
         self, query: str, names: Sequence[str], sees: Sees
     ) -> tuple[ClientTrouble, ...]:
-        """Return the troubles of a client, or of these services.
+        """Return the recurring bad requests of a client, or about these services.
 
-        If one machine ended another's registrations, the reverse direction is included.
+        If machine A has ended registrations of machine B, the result also includes the
+        cases in which B has ended those of A.
         """
         seen = [
             one
@@ -588,7 +594,8 @@ class Why:
         used = (
             (host_port(h, p), tuple(filter(sees, services_at(h, p))))
             for h, p in places
-            if p  # Services without a port share only their host.
+            # Port 0 means no port. Such services share only a host, which is normal.
+            if p
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
 
@@ -615,7 +622,7 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
 
 
 def _without_permissions(refusal: Refusal) -> Refusal:
-    """Hide the name of the sender's token, and which other services it permits."""
+    """Hide the name of the sender's token, and the services that it permits."""
     for error in (NotPermitted, UnknownToken):
         if refusal.code == error.code:
             return msgspec.structs.replace(refusal, detail=error.title)
@@ -623,7 +630,10 @@ def _without_permissions(refusal: Refusal) -> Refusal:
 
 
 def _end_of(gone: Gone) -> Transition:
-    """Return the end of a registration, which the history may no longer hold."""
+    """Build the history line for a registration's end from its tombstone.
+
+    The service's history may no longer hold that line.
+    """
     r = gone.registration
     return Transition(
         gone.position, gone.at_ms, r.service_id, r.host, r.port,

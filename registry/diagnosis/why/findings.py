@@ -1,4 +1,4 @@
-"""One replica's answer to `registry why`: what is wrong, and what to try."""
+"""Writes the findings of `registry why`: what is wrong, and what to try."""
 
 import shlex
 from collections.abc import Iterator, Mapping
@@ -104,7 +104,7 @@ class Explanation(msgspec.Struct):
 
     query: str
     matched: Matched
-    # Names of the services that match, up to a bound.
+    # The names of the matching services. Their number is limited.
     names: tuple[str, ...]
     view: ClusterView
     nearest: tuple[str, ...]
@@ -139,24 +139,27 @@ class Explanation(msgspec.Struct):
     revivable: Mapping[ServiceId, Registration] = {}
     # The addresses in ``shared`` at which every instance has chosen to share.
     shared_by_choice: frozenset[str] = frozenset()
-    # The service of each registration, if the answer is about several services.
+    # The service of each registration, if the response is about several services.
     service_names: Mapping[ServiceId, str] = {}
     # Recent troubles of the clients of these services, or of the client at this host.
     client_troubles: tuple[ClientTrouble, ...] = ()
-    # The origin and sync of each registration, current or ended, that is a copy.
+    # For each current or ended registration that a sync has created: its origin (such
+    # as a pod) and its sync.
     copies: Mapping[ServiceId, Copy] = {}
-    # Findings about the syncs that made those copies.
+    # Findings about the syncs that created the registrations in ``copies``.
     of_syncs: tuple[Finding, ...] = ()
-    # For a host that still has instances: the last instance that each service lost
-    # there.
+    # If the query is a host that still has instances: maps each service that has lost
+    # an instance there to a finding about its last loss.
     lost: Mapping[str, Finding] = {}
     # The healthy instances to which their policy routes no calls.
     unrouted: tuple[Instance, ...] = ()
-    # By service: the versions of ``instances`` that get no calls on purpose.
+    # Maps a service to those versions in ``instances`` that get no calls on purpose.
     held_back: dict[str, list[str]] = {}
-    # Findings about blocked names, which another token's service had first.
+    # Findings about names that an instance is blocked from, because a service of
+    # another token had the name first.
     barred: tuple[Finding, ...] = ()
-    # The linked datacenters that matter to the answer, and findings about those links.
+    # The linked datacenters that matter to the response, and findings about those
+    # links.
     links: tuple[str, ...] = ()
     of_links: tuple[Finding, ...] = ()
     # Findings about removed or expired tokens whose heartbeats were refused.
@@ -168,7 +171,7 @@ class Explanation(msgspec.Struct):
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
-    """Yield the findings, those that concern the whole answer first."""
+    """Yield the findings, starting with those that concern the whole response."""
     yield from _of_replica(known.view)
     yield from known.of_links
     if known.matched == "nothing":
@@ -204,7 +207,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         if any(map(lacks_secret, filter(None, (r.probed, *r.checks)))):
             text = f"{_where(r, known)}: a check has (hidden) in place of its secret"
             yield finding("check_lacks_secret", f"{text}, so it only tries the port")
-    # The instances at one address share their breaker.
+    # Remove duplicates: the instances at one address share one breaker.
     yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i, known))
     for host, reason in known.unresolved:
         text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
@@ -222,7 +225,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         yield _refused(known.refusals)
     for warned, at_ms in known.warnings:
         source = f"{warned.request} from {warned.peer} at {time_of(at_ms)}"
-        # The text itself says what to do.
+        # The finding needs no advice, as the warning's text says what to do.
         yield Finding("warned", f"{source}: {warned.text}", "")
 
 
@@ -399,7 +402,8 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
     """True if the instance's cause is about this check."""
     if check.is_reported or result.state is CheckState.WARNING:
         return cause_kinds.quotes_result(instance.cause, result)
-    # The health monitor wrote this cause. It names the check only if it probes several.
+    # The health monitor wrote this cause. It names the check in the cause only if the
+    # instance has several probed checks.
     plans = plans_of(instance.registration, CheckSettings())
     if kind_of(instance.cause) is not CauseKind.CHECK_FAILED:
         return False
@@ -539,8 +543,8 @@ def is_well(instance: Instance) -> bool:
 
 
 def _is_unwell(instance: Instance) -> bool:
-    # A healthy instance is worth a finding, too, if some replicas cannot reach it, or
-    # if a check warns.
+    # Even a healthy instance gets a finding if some replicas cannot reach it, or if a
+    # check warns.
     return instance.status is not Status.HEALTHY or kind_of(instance.cause) in (
         CauseKind.PARTLY_REACHABLE,
         CauseKind.CHECK_WARNING,

@@ -1,6 +1,6 @@
 """The findings of `registry why` about links, failovers and other datacenters.
 
-A remote instance is listed in an answer only if the query uses its remote name or id,
+A remote instance is listed in a response only if the query uses its remote name or id,
 or if it is a stand-in. A remote instance that merely has the same address or id (a
 "twin") yields only a finding, because commands act on the listed instances.
 """
@@ -34,7 +34,7 @@ from registry.wire.explanations import LinkState
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 
-# The most links, remote twins, services or patterns that one answer names.
+# The most links, remote instances, services or patterns that one response names.
 MAX_NAMED = 5
 
 
@@ -48,7 +48,11 @@ def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[Lin
 
 
 def links_of(catalog: Catalog, name: str) -> list[str]:
-    """Return the datacenters relevant to a service, those that have it first."""
+    """Return the datacenters that matter to a service.
+
+    The datacenter that it is failed over to comes first, then those that have the
+    service, then those that it may fail over to.
+    """
     linked = catalog.failovers.datacenters()
     if there := datacenter_of(name):
         return [there] if there in linked else []
@@ -78,10 +82,15 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
 
 
 def _of_empty_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
-    """Yield findings on both the policy and the links: some callers ignore policies."""
+    """Explain where the calls of a service without listed instances go.
+
+    This covers both the policy's failover and the links' failover, as some callers
+    ignore policies.
+    """
     every = list(destinations_in(catalog, callee_in(catalog, name)))
     found = taker(every)
-    # A service can be several destinations. It counts as empty only if all are empty.
+    # A service can appear as several destinations. It counts as empty only if all of
+    # them are empty.
     tried = {d.name: d for d in every} | {d.name: d for d in every if not d.is_empty}
     if found is not None and found.name != name and sees(found.name):
         yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")
@@ -147,7 +156,10 @@ def held_back(instances: Iterable[Instance]) -> Iterator[Finding]:
 
 
 def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:
-    """Describe a link's copies and failover. The client must see all services."""
+    """Yield findings that describe a link's copied instances and its failover.
+
+    Call this only for a client that may discover all services.
+    """
     syncs, link = catalog.syncs, link_name(there)
     report = syncs.records[link].report
     text = f"copies of the link to {there}: {len(syncs.copies_of(link))}"

@@ -17,7 +17,7 @@ from registry.support.names.remote_names import is_remote, linked_datacenter
 from registry.wire.explanations import Matched
 
 MAX_NEAREST = 5
-# The search for a client-chosen id stops after this many registrations.
+# The search for a client-chosen id stops once this many registrations have matched.
 MAX_NAMESAKES = 10_000
 
 # Returns a registration's other ids, starting with the one that its client uses.
@@ -25,7 +25,7 @@ KnownIds = Callable[[Registration], tuple[str, ...]]
 
 
 class Match(NamedTuple):
-    """What a query names."""
+    """What a query refers to: the kind of match, and the instances that were found."""
 
     kind: Matched
     found: Sequence[Instance] = ()
@@ -44,10 +44,10 @@ class Matcher:
         self._known_ids = known_ids
 
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
-        """Return what a query names, as of the end of the search.
+        """Return what a query refers to, in the catalog at the end of the search.
 
-        Client-chosen ids, similar names and the instances of a very large host may be
-        slightly older, because searching for them yields to the event loop.
+        The search for client-chosen ids, similar names and the instances of a very
+        large host yields to the event loop. So those results may be slightly older.
         """
         match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
@@ -69,7 +69,8 @@ class Matcher:
         # The catalog may have changed during the search.
         match = await self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:
-            # A former service's history must not hide live registrations with that id.
+            # The query names a former service. That must not hide live registrations
+            # whose id is the same text.
             by_id = self._by_id(query, sees, namesakes)
             match = by_id if by_id.found else match
         return match._replace(nearest=nearest, is_former_service=is_former_service)
@@ -77,7 +78,11 @@ class Matcher:
     async def _match(
         self, query: str, sees: Sees, namesakes: Sequence[str] = ()
     ) -> Match:
-        """Match a query. ``namesakes`` are the registrations whose client id it is."""
+        """Match a query against services, ids, addresses, hosts and links.
+
+        ``namesakes`` are the ids of the registrations whose client-chosen id is the
+        query.
+        """
         catalog = self._catalog
         service = catalog.service(query)
         if (service is not None or catalog.history.of(query)) and sees(query):

@@ -1,8 +1,9 @@
 """The instances and calls of each version, minute by minute for the last hour.
 
 Each replica keeps this in memory, so it knows nothing of the time before its start. For
-the time since, all replicas show the same: calls and marks use the log's timestamps,
-and all replicas sample the instances at the same wall-clock times.
+the time after their start, all replicas show the same charts: calls and chart marks use
+the log's timestamps, and all replicas sample the instances at the same wall-clock
+times.
 
 When the memory budget evicts a service, its minutes until then are unknown.
 """
@@ -43,19 +44,21 @@ LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
 # Approximate memory use of a version that has calls.
 VERSION_BYTES = 2_050
-# The most commands queued for adding. Only a log replay exceeds this.
+# The most NoteVersions commands that wait to be added to the charts. Beyond that, the
+# oldest is dropped, which happens only while the log is replayed.
 MAX_WAITING = 200
 # The rate of the current minute is averaged over at least this time.
 MIN_WINDOW_MS = 10_000
 
 
 class _Version(Struct, gc=False):
-    # Each change of the number of listed instances, with its minute; oldest first.
+    # A (minute, number of listed instances) pair for each change of that number, oldest
+    # first.
     listed: tuple[tuple[int, int], ...] = ()
     calls: Minutes | None = None
     # When the version's first instance registered, or 0 if it never had one.
     first_ms: int = 0
-    # The last minute in which it had an instance, or None if it has one now.
+    # The last minute in which the version had an instance; None if it still has one.
     gone: int | None = 0
 
     def last_minute(self) -> float:
@@ -93,7 +96,7 @@ class LastHour(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Discard the history, because calls and changes may have been skipped."""
+        """Discard the history, as a snapshot skips the calls and changes before it."""
         self._known_ms = self._clock.wall_ms()
         self._services: dict[str, dict[str, _Version]] = {}
         self._kept = 0
@@ -101,9 +104,9 @@ class LastHour(Listener):
         # metrics count as unknown up to the minute in which it was added.
         self._has_evicted = False
         self._unknown_until: dict[str, int] = {}
-        # The minute of the first sample, or None before it is taken.
+        # The minute in which the instances were first counted; None before that.
         self._first_minute: int | None = None
-        # The services to visit in the next sample.
+        # The services that have changed, and whose instances must be counted again.
         self._changed: set[str] = set()
 
     def changed(self, keys: list[Key]) -> None:
@@ -143,7 +146,7 @@ class LastHour(Listener):
             await self._last_minute.forget_old()
 
     async def look(self, at_ms: int) -> None:
-        """Sample the instances and outages, dated just before ``at_ms``."""
+        """Record the instance counts and outages, dated just before ``at_ms``."""
         is_set_back, self._looked_ms = at_ms < self._looked_ms - MINUTE_MS, at_ms
         if is_set_back or not self._context.view().caught_up:
             self.restored()
@@ -195,7 +198,7 @@ class LastHour(Listener):
         self._kept += 1
         if self._has_evicted and name not in self._services:
             self._unknown_until[name] = self._clock.wall_ms() // MINUTE_MS
-            # The evicted service's instances must be counted again.
+            # The service may have been evicted earlier, so count its instances again.
             self._changed.add(name)
         found = self._services.setdefault(name, versions)[version] = _Version()
         return found
@@ -211,7 +214,9 @@ class LastHour(Listener):
         service = self._catalog.instances.service(name)
         if service is None or is_remote(name):
             return found
-        # Re-registering resets an instance's time, even if its version is unchanged.
+        # An instance's registration time is reset when it registers again, even with
+        # the same version. So for a service that is new to the charts, ``began_ms`` is
+        # used instead.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
         panics = self._catalog.is_panic(name)
         async for part in self._lane.slices(list(service.shown.values())):
@@ -261,7 +266,7 @@ class LastHour(Listener):
         rounds = self._last_minute.of_versions(name)
         kept = self._services.get(name, {})
         versions = {k: v for k, v in kept.items() if v.last_minute() >= minutes.start}
-        # Add the versions that have appeared since the last sample.
+        # Add the versions that have appeared since the instances were last counted.
         canary, room = self._canary(name), MAX_VERSIONS - len(versions)
         for place, label in enumerate(sorted(present.keys() - versions.keys())):
             if place < room or label == canary:
@@ -357,8 +362,8 @@ class LastHour(Listener):
     ) -> float:
         """Return a minute's calls per second.
 
-        Until all of the minute's counts have arrived, estimate it from the latest
-        rounds.
+        Until all of the minute's counts have arrived, estimate the rate from
+        ``rounds``, the counts that the replicas have written most recently.
         """
         begin_ms = max(minute * MINUTE_MS, self._known_ms)
         end_ms = (minute + 1) * MINUTE_MS
@@ -383,7 +388,10 @@ def _late_ms(one: Counted) -> int:
 
 
 def _note_listed(version: _Version, minute: int, listed: int) -> None:
-    """Record a minute's count, keeping an hour of changes and the one before them."""
+    """Record a minute's number of listed instances, if that number has changed.
+
+    The older changes are trimmed, but always cover the last hour.
+    """
     before = [one for one in version.listed if one[0] < minute][-MINUTES:]
     is_change = listed != (before[-1][1] if before else 0)
     version.listed = (*before, (minute, listed)) if is_change else tuple(before)

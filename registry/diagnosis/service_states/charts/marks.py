@@ -37,7 +37,7 @@ _STORED = (ProblemCode.LOST, ProblemCode.UNHEALTHY, ProblemCode.MISSED)
 
 
 def version_mark(version: str, at_ms: int) -> ChartMark:
-    """Return the mark of a version's first instance."""
+    """Return the chart mark for the time when a version's first instance appeared."""
     return ChartMark(time_of(at_ms), "version", f"new version {version}")
 
 
@@ -127,7 +127,7 @@ class PastOutages(Listener):
         return self.down | failing | missed
 
     def judge(self, name: str, now_ms: int) -> None:
-        """Begin or end the outage of a service by its verdict."""
+        """Evaluate a service's state, and begin or end its outage accordingly."""
         catalog = self._catalog
         if self._is_stored(name) and name in self.down:
             return
@@ -189,7 +189,10 @@ class PastOutages(Listener):
 
 
 def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
-    """A cheap test to run before the verdict, which may visit every instance."""
+    """Return False if the service is certainly not down.
+
+    This is much cheaper than ``verdict_of``, which may visit every instance.
+    """
     setbacks = catalog.setbacks
     records = (
         catalog.outages.down,
@@ -203,7 +206,8 @@ def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
 def _next(outages: list[_Outage], problem: Problem) -> _Outage:
     """Return a new outage that does not overlap the previous one.
 
-    It otherwise could: a service that keeps crashing is down since its first crash.
+    An overlap is possible because a service that keeps crashing counts as down since
+    its first crash.
     """
     last_ms = outages[-1].until_ms if outages else 0
     return _Outage(max(problem.since_ms, last_ms), problem.code)

@@ -14,7 +14,8 @@ from registry.routing.traffic.latencies import BUCKETS, percentile_ms, short
 from registry.state.catalog.commands import VersionCounts
 
 MINUTE_MS, MINUTES = 60_000, 60
-# Spare slots, as another replica's clock may already be in the next minute.
+# The ring buffer has spare slots, as another replica's clock may already be in the next
+# minute.
 _SLOTS = MINUTES + 2
 # The offset of each column in the array. A latency of 0 means unknown.
 _CALLS, _ERRORS, _GIVEN_UP, _P95, _HISTOGRAM = range(0, 5 * _SLOTS, _SLOTS)
@@ -44,7 +45,10 @@ class Minutes(msgspec.Struct, gc=False):
     def add(
         self, counts: VersionCounts, begin_ms: int, end_ms: int, known_ms: int
     ) -> None:
-        """Spread calls evenly over their time. Leave out those before ``known_ms``."""
+        """Add calls, spread evenly over the minutes from ``begin_ms`` to ``end_ms``.
+
+        The part of the calls before ``known_ms`` is left out.
+        """
         values, last = self._values, (end_ms - 1) // MINUTE_MS
         if last > self.newest:
             self._advance(last)
@@ -78,7 +82,7 @@ class Minutes(msgspec.Struct, gc=False):
         return percentile_ms({bucket: n for bucket, n in each if n}, 0.95) or 0
 
     def counts_from(self, minute: int) -> list[array[float]]:
-        """Return the calls, errors and given-up calls of each minute up to the newest.
+        """Return the calls, errors and given-up calls of each minute from ``minute``.
 
         This is much faster than calling ``of`` for each minute.
         """
