@@ -1,1 +1,1 @@
-"""A replica's part in calls: picks, reports, breakers, policies, traffic, canaries."""
+"""Routes calls: picks, call reports, breakers, policies, traffic metrics, canaries."""

@@ -1,7 +1,8 @@
 """How long a breaker stays open. Pure arithmetic.
 
-As with Envoy's ejection time, a breaker stays open longer after each ejection. Each
-time it stays closed for as long as it was last open, one ejection is forgotten.
+As with Envoy's ejection time, a breaker stays open longer after each ejection. One
+ejection is forgotten each time the breaker has stayed closed for as long as it was last
+open.
 """
 
 from collections.abc import Callable

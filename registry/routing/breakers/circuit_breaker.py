@@ -1,23 +1,24 @@
-"""The circuit breaker of one instance, as the leader runs it. Pure.
+"""The circuit breaker of one instance, as the leader runs it. No I/O.
 
-The catalog's record holds the state. This object follows it (``follow``) and, from the
-reported calls and the time that the state has lasted, says which transition to propose
-(``next_step``). It may repeat that until the catalog changes. `transitions.py` has the
-table of all transitions.
+The breaker's state is stored in the catalog. A ``CircuitBreaker`` tracks that record
+(``follow``), and decides from the reported calls and the elapsed time which transition
+to propose (``next_step``). It may return the same transition again until the catalog
+changes. `transitions.py` has the table of all transitions.
 
-The record's epoch is the log position of its last transition. Reports name the epoch in
-which their calls were picked, and calls of another epoch are ignored.
+The record's *epoch* is the log position of its last transition. Each report names the
+epoch in which its calls were picked, and calls of another epoch are ignored. While the
+breaker is half open, trial calls are made in *rounds* of ``half_open_timeout_ms``.
 
 1. **A state's timer starts when this leader first sees the record,** on its monotonic
-   clock. So a new leader, or one that hears of a transition late, acts too late rather
-   than too early: no breaker is open for less than its ``open_ms``.
-2. **In each round of trial calls, the replicas get one permit per call.** Permits may
-   be used in the first half of ``half_open_timeout_ms``, and their calls end in the
-   second half. A replica may apply the round later than the leader, and the last report
-   takes a moment too, so the next round waits ``LATE_S`` longer.
-3. **Passed trial calls also count in the next round.** Otherwise a single call
-   without a report would undo the others.
-4. **After a failed trial call** the others of its round may still be running. The next
+   clock. So a new leader, or a leader that applies a transition late, acts too late
+   rather than too early: no breaker is open for less than its ``open_ms``.
+2. **In each round, the replicas get one permit for each trial call.** A trial call may
+   begin in the first half of the round, and must end in the second half. A replica may
+   start the round later than the leader, and the last report takes time to arrive. So
+   the leader waits ``LATE_S`` longer before it begins the next round.
+3. **Successful trial calls still count in the next round.** Otherwise a single
+   unreported call would make the round's successes worthless.
+4. **After a failed trial call,** the round's other calls may still be running. The next
    round waits until they have ended, however short ``open_ms`` is.
 """
 
@@ -48,9 +49,9 @@ from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 # apply the log entry that begins the round late, and the report of the round's last
 # call takes time too.
 LATE_S = 1.0
-# A half-open breaker closes after this many rounds in a row without a trial call, as
-# the callers apparently do not use picks, and so will never make one. After an
-# instance's first ejection, one such round is enough, as most faults are short.
+# A half-open breaker closes after this many rounds in a row without a trial call. The
+# callers apparently do not use picks, and so will never make a trial call. After an
+# instance's first ejection, a single unused round is enough, as most faults are short.
 UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
@@ -77,7 +78,7 @@ class _Trial:
     ok: int = 0
     slow: int = 0
     failed: int = 0
-    # Whether this round had a call, however it ended.
+    # True if any trial call was made in this round, whatever its result.
     is_used: bool = False
 
 
@@ -86,9 +87,10 @@ class CircuitBreaker:
 
     Invariant: ``_window`` and ``_trial`` hold only calls that were picked since the
     breaker's last transition. There are two exceptions: trial calls that passed in
-    earlier rounds, and a failed trial call after which the breaker closed because the
-    other instances did no better. While the breaker is half open, ``_window`` holds
-    only the bad trial calls, which name the callers to compare by.
+    earlier rounds, and a failed trial call that was excused because the other instances
+    did no better. While the breaker is half open, ``_window`` holds only the failed or
+    slow trial calls. It then shows which callers failed, so that their results at other
+    instances can be compared.
     """
 
     __slots__ = (
@@ -115,7 +117,8 @@ class CircuitBreaker:
         # was created. An earlier leader may have received calls of this epoch that this
         # object never saw.
         self._first_epoch = self.epoch
-        # Rounds in a row without a trial call, before the present one.
+        # The number of consecutive rounds of trial calls in which no call was made, not
+        # counting the current round.
         self._unused_rounds = 0
         # The time by which all trial calls that may be in flight will have ended.
         self._trials_end_s = -math.inf
@@ -220,8 +223,8 @@ class CircuitBreaker:
         """True for successes that probably happened before the streak of failures.
 
         Other replicas send their earlier successes only when they learn of the
-        failures. Such late reports must not end a streak that is long enough to open
-        the breaker, and that a second caller has confirmed.
+        failures. These late reports must not end the streak if it is long enough to
+        open the breaker, and includes failures of at least two callers.
         """
         window, settings = self._window, self._settings
         if fails(counts) or window.row_source or now_s > window.first_s + SUCCESSES_S:
@@ -242,11 +245,12 @@ class CircuitBreaker:
             self._check_passed_s = now_s
 
     def due_s(self) -> float | None:
-        """Return when ``next_step`` is next worth calling, if no reports arrive."""
+        """Return when ``next_step`` must be called again if no reports arrive."""
         if self._is_forbidden or self._trial_result() is not None:
             return self._since_s
         if self.state is CLOSED:
-            # Once the window is empty, this object may be dropped.
+            # Check again when the window becomes empty, as this object can then be
+            # dropped.
             return self._window.ends_s()
         if self._check_passed_s is not None:
             return self._check_passed_s
@@ -285,7 +289,9 @@ class CircuitBreaker:
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
             if before is CLOSED and now_s >= self._probation_ends_s:
-                # The time that this verdict has taken was no time of working well.
+                # The time that the breaker has stayed closed forgives earlier
+                # ejections. Count it only until the failures began, as the instance has
+                # not worked since.
                 window = self._window
                 began_s = window.row_began_s if window.consecutive else now_s
                 closed_s = max(began_s, now_s - REPORTED_S) - self._since_s
@@ -342,7 +348,7 @@ class CircuitBreaker:
         return max(self._since_s + open_s, self._trials_end_s)
 
     def _event(self, now_s: float) -> tuple[Event, str] | None:
-        """Return what has happened, and its cause in words."""
+        """Return the event that ends the current state, and its cause; else None."""
         if self._is_forbidden:
             return Event.SWITCHED_OFF, BreakerCause.MODE.format(mode=self._mode.value)
         result = self._trial_result()
@@ -383,7 +389,10 @@ class CircuitBreaker:
         return Event.WATCHED if only_monitors else Event.TRIPPED, cause
 
     def _trial_result(self) -> tuple[Event, str] | None:
-        """Return the result of the trial calls once it is certain."""
+        """Return the event and cause if the trial calls have passed or failed.
+
+        Returns None while the result is still open.
+        """
         trial, settings = self._trial, self._settings
         if self.state is not HALF_OPEN:
             return None

@@ -1,13 +1,14 @@
 """How operators see breakers, force them open or closed, and reset them.
 
-The leader's outlier detection leaves a forced breaker alone until its time limit is
+The leader's outlier detection does not change a forced breaker until its time limit is
 over. Each change, by the leader or an operator, names the epoch that it is based on:
 the log position of the breaker's last transition. So the second of two concurrent
-changes is refused. The operator does not notice: the order is retried a few times on
-the changed breaker.
+changes is refused. The operator normally does not notice, as the request is retried a
+few times with the new epoch.
 
-Instances are looked up in this replica's catalog. So the caller must first wait until
-that catalog holds every write that was acknowledged before (``Discovery.reach``).
+Instances are looked up in this replica's catalog. So the calling code must first wait
+until that catalog holds every write that was acknowledged before the request
+(``Discovery.reach``).
 """
 
 from dataclasses import dataclass
@@ -70,7 +71,7 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class BreakerWanted:
-    """Which breakers to list: ``limit`` of them after the key ``after``."""
+    """A query for breakers: filters, and a page of ``limit`` after key ``after``."""
 
     # List only the breakers of this service; if empty, those of all services.
     service: str = ""
@@ -133,10 +134,11 @@ class BreakerControl:
     async def order(
         self, name: ServiceName, instance: str, order: Order, *, deadline_s: float
     ) -> Ordered:
-        """Carry out an order on an instance, named by its service id or HOST:PORT.
+        """Force open, force closed or reset the breaker of an instance.
 
-        A breaker that is already in that state gets the new reason and time limit.
-        Raises UnknownService, UnknownInstance, or BreakerChanged.
+        ``instance`` is a service id or HOST:PORT. A breaker that is already in the
+        requested state gets the new reason and time limit. Raises UnknownService,
+        UnknownInstance, or BreakerChanged.
         """
         key = self._key(name, instance)
         for _ in range(TRIES):
@@ -158,7 +160,7 @@ class BreakerControl:
         raise BreakerChanged(f"the breaker changed {TRIES} times meanwhile; look again")
 
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
-        """Return the keys of a page, and one more if another page follows."""
+        """Return the keys of one page, plus one extra key if another page follows."""
         page: list[Key] = []
         # Each batch of keys is sorted together with the page so far. Batches are larger
         # than a page, so that this repeated sorting stays cheap.
@@ -196,7 +198,7 @@ class BreakerControl:
     async def _propose(
         self, command: SetBreaker, deadline_s: float
     ) -> Applied[Outcome] | None:
-        """Return None if the breaker or the instance has changed meanwhile."""
+        """Propose a change; return None if the breaker or instance has changed."""
         try:
             proposed = await self._proposals.propose(command, deadline_s=deadline_s)
         except OutcomeUnknown as error:

@@ -1,13 +1,13 @@
-"""The leader's outlier detection: it judges reported calls, and moves the breakers.
+"""The leader's outlier detection: opens and closes breakers from reported calls.
 
     Outcomes (log) -> heard -> the instance's breaker -> Step -> SetBreaker (log)
     health checks -> passed ------^   ^                              |
                                       '----- _follow <- changed <----'
 
 The catalog's record is the only state of a breaker. The leader's `CircuitBreaker`
-follows it, whether this leader, an earlier one or an operator changed it. A new leader
-starts from the records: it restarts each breaker's timer, and its windows hold only the
-calls that were reported since shortly before it became the leader.
+tracks that record, whether this leader, an earlier leader or an operator changed it. A
+new leader starts from the records: it restarts each breaker's timer, and its windows
+hold only the calls that were reported since shortly before it became the leader.
 
 Nothing is polled: one task sleeps until a report, a change or the next deadline.
 """
@@ -51,8 +51,8 @@ from registry.support.names.addresses import host_port
 # over. This is about the time from the loss of one leader until the next leader starts
 # its outlier detection.
 UNJUDGED_S = 1.0
-# A new leader waits this long before it hands out trial permits. Replicas accept no
-# permits until they have followed it for ``LATE_S``.
+# A new leader waits this long before it hands out permits for trial calls. A replica
+# accepts no permits until it has kept up with the leader's log for ``LATE_S``.
 FIRST_DEAL_S = LATE_S + 0.5
 # The most ``Outcomes`` commands that a follower keeps in case it becomes the leader
 # (MAX_UNJUDGED), and that the leader queues (MAX_UNREAD). Beyond that, the oldest are
@@ -61,7 +61,7 @@ MAX_UNJUDGED = 64
 MAX_UNREAD = 4_096
 
 # The most breaker transitions that are being proposed at once. Each instance has at
-# most one.
+# most one proposal in flight.
 IN_FLIGHT = 256
 # The most closed breakers whose counts are kept, at 1 to 7 kB each. Beyond that, the
 # counts of the instance that was reported longest ago are dropped.
@@ -71,8 +71,8 @@ MAX_OPENED = 10_000
 
 # The pause after a proposal that failed or has an unknown outcome.
 RETRY_S = 1.0
-# The pause after a refusal because too many instances are ejected. It doubles with each
-# refusal.
+# The first and the longest pause after the catalog has refused an ejection because too
+# many instances are ejected. The pause doubles with each refusal.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
 # After a service's elected leader is ejected, the next elected leader is expected to
 # get calls within this time. Failures that begin in this time count as inherited from
@@ -94,9 +94,9 @@ class OutlierDetection(Listener):
         *,
         is_enabled: bool,
     ) -> None:
-        """``check_soon(key)`` brings the health check of an instance forward.
+        """``check_soon(key)`` makes the next health check of an instance run early.
 
-        ``is_enabled``: whether breakers are on where a policy has no mode.
+        ``is_enabled`` says whether breakers are on if a policy sets no mode.
         """
         self._context = context
         self.is_enabled = is_enabled
@@ -106,7 +106,8 @@ class OutlierDetection(Listener):
         # The time from proposing the last breaker transition to applying it here.
         self.propagation_s = 0.0
         self._leadership: _Leadership | None = None
-        # Reports that came while this replica did not lead, and when.
+        # The reports that arrived while this replica was not the leader, with their
+        # times of arrival.
         self._unjudged: deque[tuple[float, Outcomes]] = deque(maxlen=MAX_UNJUDGED)
         context.listen(self)
 
@@ -124,7 +125,7 @@ class OutlierDetection(Listener):
             self._leadership.heard(command)
 
     def passed(self, key: Key) -> None:
-        """Take note of a health check of this leader that passed."""
+        """Record that an instance has passed one of this leader's health checks."""
         if self._leadership is not None:
             self._leadership.passed(key)
 
@@ -159,8 +160,9 @@ class OutlierDetection(Listener):
     def _only_trials(self, command: Outcomes) -> Outcomes:
         """Return the command with only the calls to half-open instances.
 
-        A new leader applies this to reports older than ``UNJUDGED_S``. It ignores
-        ordinary calls of that age, but a trial call counts until its round ends.
+        A new leader applies this to reports older than ``UNJUDGED_S``. Ordinary calls
+        of that age are ignored, but a trial call still counts until its round of trial
+        calls ends.
         """
 
         def is_trial(item: Heard) -> bool:
@@ -174,21 +176,22 @@ class OutlierDetection(Listener):
 
 @dataclass(slots=True, eq=False)
 class Judged:
-    """An instance, the leader's view of its breaker, and when to propose a change."""
+    """The leader's state for one instance: its breaker, and when to propose next."""
 
     key: Key
     breaker: CircuitBreaker
     # Decides which replica gets the first permit for a trial call in the next round. It
     # grows with each round, so that the replicas take turns; see `shared_out`.
     turn: int
-    # When the instance's health check was last brought forward.
+    # When connect errors last triggered an early health check of the instance.
     checked_soon_s: float = -math.inf
     not_before_s: float = -math.inf
     # Set to False when the catalog refuses to eject this instance because too many are
     # ejected already. The leader tries again only after new reports, or a change of the
     # breaker or the policy, have set it back to True.
     has_updates: bool = True
-    # Refusals in a row because too many instances of the service are ejected.
+    # How many times in a row the catalog has refused to eject this instance, because
+    # too many instances of the service are ejected.
     refusals: int = 0
 
     def resume(self) -> None:
@@ -211,8 +214,8 @@ class JudgedInstances:
 
     Invariant: ``_closed`` holds at most ``max_closed`` instances with a closed breaker,
     least recently reported first. The other instances are never dropped for lack of
-    room, as their breakers would stay open for ever. The catalog's size bounds their
-    number.
+    room, as their breakers would then stay open forever. The catalog's size bounds
+    their number.
     """
 
     def __init__(self, max_closed: int = MAX_CLOSED) -> None:
@@ -227,7 +230,10 @@ class JudgedInstances:
         return self._all.get(key)
 
     def put(self, judged: Judged) -> Key | None:
-        """Add an instance or mark it as recent. Return any key evicted for it."""
+        """Add an instance, or mark it as recently used.
+
+        If another instance is evicted to make room, return that instance's key.
+        """
         key = judged.key
         self._all[key] = judged
         if judged.breaker.state is not BreakerState.CLOSED:
@@ -338,7 +344,7 @@ class _Leadership:
             self._follow(key)
 
     def _follow(self, key: Key) -> None:
-        """Take over an instance's record and policy from the catalog."""
+        """Update a tracked instance from its breaker record and policy."""
         instance, judged = self._own(key), self._instances.get(key)
         if instance is None:
             self._forget(key)
@@ -426,7 +432,7 @@ class _Leadership:
             self._ready[key] = None
 
     def _look(self, key: Key) -> None:
-        """Queue a transition if one is due; else note when to look again."""
+        """Queue an instance's transition if one is due, or schedule the next check."""
         judged, now_s = self._instances.get(key), self._clock.now_s()
         # An instance with a queued transition can be skipped: ``_propose`` schedules
         # another evaluation when it is done.
@@ -513,9 +519,9 @@ class _Leadership:
         """True if the breaker must wait for a trial call, as a failover is in use.
 
         Closing the breaker without a trial call would end the failover, and send all
-        calls to an instance that may still fail. So callers with little traffic get
-        time for a trial call: up to ``open_max_ms`` after any breaker of the service
-        last opened.
+        calls to an instance that may still fail. So the breaker stays half open to give
+        callers with little traffic time for a trial call. It waits up to
+        ``open_max_ms`` after any breaker of the service last opened.
         """
         name, catalog = judged.key[0], self._catalog
         opened_s = self._opened_s.get(name, self._deals_from_s)
@@ -592,10 +598,11 @@ def present(view: ClusterView) -> list[str]:
 def shared_out(
     permits: int, replicas: Sequence[str], turn: int
 ) -> tuple[tuple[str, int], ...]:
-    """Share out exactly this many permits; replicas without any are left out.
+    """Divide ``permits`` among the replicas, omitting replicas that get none.
 
-    ``turn`` says which replica comes first. If the caller adds ``permits`` to ``turn``
-    after each round, the replicas take turns, even if a round has only one permit.
+    ``turn`` is an offset that decides which replica gets the first permit. If
+    ``permits`` is added to ``turn`` after each round of trial calls, the permits rotate
+    among the replicas, even if a round has only one permit.
     """
     each, more = divmod(permits, len(replicas))
     shares = [

@@ -1,17 +1,21 @@
 """Finds the peers that the leader compares an instance with before ejecting it.
 
-The instance in question is called the suspect. It is compared with what the callers
-that fail there get, or would get, at the other listed instances:
+The instance that may be ejected is the *suspect*, and its *peers* are the service's
+other listed instances. The question is whether the callers that fail at the suspect do
+better, or would do better, at a peer:
 
-1. **Where they all fail, too, the peer fails,** however well it serves other callers.
-2. **Elsewhere, all reported calls count.**
-3. **A peer without reports works,** as replicas send nothing while all calls pass. But
-   it counts only if it gets these callers' calls, or would get them after ejections,
-   and if it is not so new that its failures may still be on their way.
+1. **If all these callers also fail at a peer, the peer counts as failing,** however
+   well it serves other callers.
+2. **Otherwise, the peer is judged by all its reported calls.**
+3. **A peer without reports counts as working,** as replicas send the leader nothing
+   while all calls pass. Such a peer is used only if it gets calls from these callers,
+   or would get them after ejections. It must also be old enough for any failures to
+   have been reported.
 
-If a zone's only caller fails there, nothing shows whether the caller or the zone is
-broken. Then 3 ejects the zone, which moves the calls. If they fail in the next zone,
-too, 1 excuses the first trial calls, and keeps the zone listed for ``REMEMBERED_S``.
+If a zone has only one caller and its calls fail, nothing shows whether the caller or
+the zone is broken. Rule 3 then ejects the zone's instances, which moves the calls to
+another zone. If the calls fail there too, rule 1 excuses the failed trial calls, and
+keeps the first zone listed for ``REMEMBERED_S``.
 """
 
 from collections.abc import Callable, Iterator
@@ -38,8 +42,8 @@ from registry.state.catalog.policies.subsets import is_in, subsets_of
 from registry.state.catalog.records import key_of
 from registry.state.catalog.views import Catalog
 
-# How long the sample of a large service's instances is cached. Listing the service
-# again after each ejection would be slow.
+# A large service is compared by a sample of its instances, which is cached for this
+# long. Listing all instances again after each ejection would be slow.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
 # The most pairs of an instance and a caller whose latest calls are remembered, at
@@ -73,14 +77,16 @@ class PeerFinder:
             MAX_SAMPLES, unit_bytes=0
         )
         self._found: dict[str, dict[Key, _Found]] = {}
-        # By instance, generation, epoch and caller. Replicas stop sending successes
-        # after a new registration or a transition, so older failures must not count.
+        # The latest calls of each caller to each instance. The key is the instance, its
+        # registration's generation, its breaker's epoch and the caller. Replicas stop
+        # sending successes after a new registration or a breaker transition, so
+        # failures from before those must not count.
         self._latest: Cache[tuple[Key, int, int, str], SlidingWindow] = Cache(
             MAX_PAIRS, unit_bytes=0
         )
 
     def hear(self, heard: Heard, now_s: float) -> None:
-        """Note one caller's calls to an instance."""
+        """Record one caller's reported calls to an instance."""
         one = self._catalog.shown(heard.key)
         pair = (
             heard.key,
@@ -92,7 +98,8 @@ class PeerFinder:
         if latest and now_s < latest.last_s + REPORTED_S:
             latest.add("", heard.counts, now_s)
         elif latest or fails(heard.counts):
-            # Rare failures must not add up, as some callers report no successes.
+            # Start a new window after a pause. Some callers report no successes, so
+            # their rare failures would otherwise add up to a streak.
             self._latest.put(pair, latest := SlidingWindow(_SMALL), 1)
             latest.add("", heard.counts, now_s)
 
@@ -110,8 +117,9 @@ class PeerFinder:
             self._found[key[0]] = dict(self._find(key[0], policy, now_s))
         found, callers = self._found[key[0]], window.reporters_with(SOUND_SHARE)
         own = _weight(suspect.registration, ordinary_split(policy.routes)) or 1
-        # The calls that each instance gets for one call to the suspect. A single caller
-        # is assumed to stay in its zone.
+        # For each instance, estimate how many calls it gets for each call to the
+        # suspected instance. If only one caller fails, assume that it calls only its
+        # own zone.
         loads = {
             other: min(1.0, weight / own)
             for other, (one, weight, _) in found.items()
@@ -126,7 +134,8 @@ class PeerFinder:
             load = loads.get(other, float(is_spare))
             if other == key or one.is_ejected or not (peer or load):
                 continue
-            # The time may come from a clock that is ahead.
+            # Use a peer without reports only if it is not new. A start time far in the
+            # future comes from a clock that is ahead, and does not count as new.
             if peer or not new_ms < one.since_ms < new_ms + 2_000 * NEW_S:
                 in_all = (peer or Peer())._replace(load=load)
                 peers.append(self._as_seen_by(callers, one, in_all, now_s))
@@ -137,7 +146,11 @@ class PeerFinder:
     def _as_seen_by(
         self, callers: list[str], one: Instance, peer: Peer, now_s: float
     ) -> Peer:
-        """Apply rule 1 to a peer's calls. It holds even while the peer is idle."""
+        """Return the peer as failing if all these callers fail there, else as it is.
+
+        This is rule 1 of the module's docstring. It holds even while the peer gets no
+        calls.
+        """
         place = key_of(one.registration), one.registration.generation, one.epoch
         each = [
             latest

@@ -1,7 +1,7 @@
-"""The transitions of a circuit breaker, as a table. Pure.
+"""The transitions of a circuit breaker, as a table.
 
-The leader's outlier detection causes all of them except for the three that an operator
-orders. docs/reference/routing.md#all-states-of-a-breaker shows the table.
+The leader's outlier detection causes all transitions except for the three that an
+operator requests. docs/reference/routing.md#all-states-of-a-breaker shows the table.
 """
 
 from dataclasses import dataclass

@@ -1,6 +1,6 @@
-"""Records the callers of each service, and which look-ups get no instance.
+"""Records the callers of each service, and which lookups get no instance.
 
 requests -> lookups -> reporter -> NoteCallers (log) -> catalog
 
-``service_states.dependencies`` answers from these records.
+``service_states.dependencies`` builds its responses from these records.
 """

@@ -1,4 +1,4 @@
-"""Finds the look-ups that get nothing in a failover, as no stand-in has their tags."""
+"""Finds lookups that get nothing in a failover, as no stand-in has their tags."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -8,7 +8,7 @@ from registry.state.catalog.views import Catalog, is_listed
 
 
 class LackingTags:
-    """Judges the look-ups of one batch. It reads each service once."""
+    """Checks the tags of one batch of lookups, and reads each service only once."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._holders = cache(partial(_holders, catalog))
@@ -22,7 +22,10 @@ class LackingTags:
 
 
 def _holders(catalog: Catalog, name: str, ignores_case: bool) -> dict[str, set[int]]:
-    """Number the different sets of tags, and return those that have each tag."""
+    """Map each tag of a service to the tag combinations that include it.
+
+    Each distinct combination of tags among the listed instances gets a number.
+    """
     every = view.every() if (view := catalog.service(name)) else ()
     kinds = {one.registration.tags for one in every if is_listed(one, is_panic=False)}
     holders = defaultdict(set)

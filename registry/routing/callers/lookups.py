@@ -1,10 +1,12 @@
-"""The look-ups that this replica has answered since its reporter last took them.
+"""Buffers the lookups that this replica has served, until the reporter takes them.
 
-Every read comes here, so a note is one entry in a dictionary. The reporter names the
-callers later, and finds out whether they got nothing.
+Every read is recorded here, so recording must be cheap: it sets one dictionary entry.
+The reporter (``reporter.py``) later works out each caller's name, and whether the
+lookup found no instance.
 
-Even that is too much for an answer from a cache. So a cache keeps a set of the clients
-that it has noted (``remember``), and the reporter empties these sets each round.
+Even that is too slow for a cached response. So each response cache keeps a set of the
+clients that it has already recorded (``remember``), and the reporter empties these sets
+every few seconds.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -12,31 +14,38 @@ from typing import Any
 
 from registry.state.catalog.views import Catalog
 
-# How a caller asks. The catalog stores these words.
+# The *ways* in which a caller can look up a service. The catalog stores these words.
 READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
-# A prefix of these words: the caller is content even if nothing is listed.
+# A prefix for a way of lookup (such as READ). It means that the lookup does not count
+# as a miss, even if the service lists no instance.
 FOUND = "found:"
-# A suffix: the caller's protocol, if that knows no policies. DNS needs none.
+# A suffix for a way of lookup: the caller's protocol, if that protocol cannot follow
+# policies. DNS needs no suffix, as it is a way of its own.
 BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
-# Then come the tags that the caller asks for, each after this character.
+# The tags that a caller asks for are appended to its way of lookup, each after this
+# separator.
 TAG = "\0"
-# A suffix in place of the tags: the caller's filters or zone have found no instance.
+# A suffix that replaces the tags if the caller's filters or zone matched no instance.
 UNMATCHED = TAG
 MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
-# Further look-ups are not noted until the reporter has taken these.
+# The most buffered lookups. Further lookups are dropped until the reporter empties the
+# buffer.
 MAX_PENDING = 100_000
-# The sets of ``remember`` hold so many clients in all.
+# The most clients in all the sets that ``remember`` fills, taken together.
 MAX_REMEMBERED = 100_000
 
-# The service or ``callers.EVERYTHING``, how it was asked for, the name that the caller
-# gave itself, and the name of its token. The last two may be empty.
+# One lookup: the service or ``callers.EVERYTHING``, the way of lookup, the name that
+# the caller gave itself, and the name of its token. The last two may be empty.
 Lookup = tuple[str, str, str, str]
-# A look-up, and the address that it came from.
+# A lookup, and the address that it came from.
 Seen = tuple[Lookup, str]
 
 
 def said_name(text: str) -> str | None:
-    """Return the name that a caller gives itself; None if it asks not to be noted."""
+    """Return the name that a caller gives itself.
+
+    Returns None if the caller sends "-", which asks not to be recorded.
+    """
     name = text[:MAX_SAID_CHARS].strip()
     if name == "-":
         return None
@@ -44,17 +53,17 @@ def said_name(text: str) -> str | None:
 
 
 def with_tags(way: str, tags: Iterable[str]) -> str:
-    """Add the wanted tags to a way of asking, unless they are too long to keep."""
+    """Append the requested tags to a way of lookup, unless the result is too long."""
     tagged = TAG.join((way, *tags))
     return tagged if len(tagged) <= MAX_TAGGED_CHARS else way
 
 
 class Lookups:
-    """The pending look-ups, without refused requests and those of operators' tools."""
+    """The buffered lookups. Refused requests and operators' tools are not recorded."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # The catalog's index at the time of the last answer.
+        # Maps each lookup to the catalog's log index when it was last served.
         self.pending: dict[Seen, int] = {}
         self.dropped = 0
         self._watches: list[Callable[[], Iterable[Seen]]] = []
@@ -62,19 +71,22 @@ class Lookups:
         self._room = MAX_REMEMBERED
 
     def note(self, lookup: Lookup, address: str) -> None:
-        """Note a look-up that is answered now."""
+        """Record a lookup that is being served now."""
         if len(self.pending) < MAX_PENDING:
             self.pending[lookup, address] = self._catalog.index
         else:
             self.dropped += 1
 
     def note_found(self, lookup: Lookup, address: str) -> None:
-        """Note a look-up that cannot turn its service down."""
+        """Record a lookup that must not count as a miss, even if it finds nothing."""
         service, way, said, token = lookup
         self.note((service, FOUND + way, said, token), address)
 
     def remember[T](self, noted: set[T], client: T) -> None:
-        """Add a client to a cache's set, until the end of the round."""
+        """Add a client to a response cache's set of already recorded clients.
+
+        ``take`` empties the set at the end of the reporter's round.
+        """
         if self._room:
             self._room -= 1
             if not noted:
@@ -82,7 +94,7 @@ class Lookups:
             noted.add(client)
 
     def take(self, *, ends_round: bool = True) -> dict[Seen, int]:
-        """Return the pending look-ups, and forget them."""
+        """Return the buffered lookups, and empty the buffer."""
         if ends_round:
             for noted in self._remembered:
                 noted.clear()
@@ -91,7 +103,10 @@ class Lookups:
         return pending
 
     def add_watches(self, open_now: Callable[[], Iterable[Seen]]) -> None:
-        """Add a source of open watches. The reporter may pause while it iterates."""
+        """Register a function that lists the watches that are open now.
+
+        The reporter may yield to the event loop while it iterates over the result.
+        """
         self._watches.append(open_now)
 
     def watches(self) -> Iterator[Seen]:

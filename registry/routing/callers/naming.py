@@ -1,4 +1,4 @@
-"""The name of a caller: what it says, its token, its service, or its address."""
+"""Names a caller: by the name it gives, its token, its service, or its address."""
 
 from registry.state.catalog.commands import DependencyKey
 from registry.state.catalog.limits import MAX_NAME_LENGTH
@@ -11,19 +11,23 @@ Client = tuple[str, str, str]
 
 
 class Naming:
-    """Names the callers of one batch. It looks at each address once."""
+    """Names the callers of one batch of lookups, and caches each address's services."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self._services: dict[str, list[str]] = {}
 
     def key(self, service: str, client: Client, *, is_direct: bool) -> DependencyKey:
-        """``is_direct`` is False if the address may be that of a resolver."""
+        """Return the key that identifies a client as a caller of ``service``.
+
+        ``is_direct`` is False if the address may be that of a DNS resolver.
+        """
         said, token, address = client
         if said or token:
             return service, ITSELF if said else TOKEN, (said or token)[:MAX_NAME_LENGTH]
         if is_direct:
-            # Skip the called service, so that its outage does not rename the caller.
+            # Name the caller after the only service on its host. Ignore the called
+            # service, so that the caller keeps its name when that service goes down.
             others = [name for name in self.services_on(address)[:3] if name != service]
             if len(others) == 1:
                 return service, SERVICE, others[0]

@@ -1,8 +1,10 @@
-"""Notes which callers use a protocol that knows no policies. Pure; schema 12.
+"""Records which callers use a protocol that cannot follow policies (schema 12).
 
-The ways of a caller are never removed, but a caller may move to our own library. So the
-protocol is stored among them with the period of its last use, as in ``consul@1965695``,
-and a later period replaces it. Answers leave these stamps out of ``ways``.
+The catalog stores a list of the *ways* in which each caller looks up a service, and
+never removes one. But a caller may switch to our own library. So its protocol is stored
+in that list as a *stamp* with the time period of its last use, as in
+``consul@1965695``, and a stamp of a later period replaces it. Responses leave these
+stamps out of ``ways``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,13 +17,13 @@ from registry.state.catalog.views import Catalog
 from registry.wire.traffic import Protocol
 
 PROTOCOLS: tuple[Protocol, ...] = get_args(Protocol)
-# A steady caller is written once in this time. One that has been silent for as long has
-# stopped.
+# The length of a stamp's time period. An active caller gets a new stamp once in this
+# time. A caller that has been silent for this long counts as stopped.
 PERIOD_MS = 900_000
 
 
 def stamp(protocol: str, key: DependencyKey, at_ms: int) -> str:
-    """Return the way that says that a caller has used a protocol at this time."""
+    """Return the stamp which records that a caller used a protocol at ``at_ms``."""
     return f"{protocol}{STAMP}{_period(key, at_ms)}"
 
 
@@ -36,14 +38,14 @@ def recent_in(
 
 
 def ignores_policies(catalog: Catalog, name: str) -> bool:
-    """True if a caller of this service used such a protocol when it was last seen."""
+    """True if some caller of this service last used a protocol without policies."""
     callers = catalog.callers
     stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
     return any(any(recent_in(c.ways, c.key, callers.seen_ms(c))) for c in stored)
 
 
 def may_use_eureka(catalog: Catalog) -> bool:
-    """True if a client of Eureka fetches all services anywhere, or that is unknown."""
+    """True if some Eureka client fetches all services, or that cannot be ruled out."""
     callers = catalog.callers
     keys = callers.of_service.get(EVERYTHING, ())
     is_full = callers.is_full(EVERYTHING) or len(callers) >= callers.limits.dependencies
@@ -53,10 +55,13 @@ def may_use_eureka(catalog: Catalog) -> bool:
 
 
 def without_stamps(ways: Iterable[str]) -> tuple[str, ...]:
-    """Return the ways that clients know."""
+    """Return a caller's ways of lookup without the internal protocol stamps."""
     return tuple([way for way in ways if STAMP not in way])
 
 
 def _period(key: DependencyKey, at_ms: int) -> int:
-    """The periods of different callers end at different times, to spread the writes."""
+    """Return the number of a caller's time period at ``at_ms``.
+
+    Each caller's periods have their own offset, to spread the log writes over time.
+    """
     return (at_ms + crc32(f"{key[0]} {key[2]}".encode()) % PERIOD_MS) // PERIOD_MS

@@ -1,18 +1,24 @@
-"""Writes the look-ups of this replica into the log; see ``catalog.outages``.
+"""Writes this replica's lookups to the Raft log; see ``catalog.outages``.
 
-    each second   new callers, look-ups that got nothing, the first miss of an outage
-    each round    callers that began or ceased to be steady, the times of those that
-                  ask seldom, and the pulse
+    each second   new callers, lookups that found no instance, and the first such
+                  *miss* of an outage
+    each round    callers that became or stopped being steady, the last lookup times
+                  of infrequent callers, and the pulse
 
-The reporter compares what it has seen with the catalog, and remembers nothing of what
-it has written. So a command that is lost, or a restart, needs no special case.
-Wall clocks may be wrong, so only indexes and monotonic time decide what a miss is.
+A *round* lasts ROUND_S. A caller is *steady* if it makes lookups in every round. The
+*pulse* is one timestamp that confirms all steady callers of this replica at once.
 
-A pass over all look-ups or callers rests between its steps (``spreading``), and
-commands are small, as each replica applies a command in one step.
+The reporter compares what it has seen with the catalog, and does not remember what it
+has written. So a lost command or a restart needs no special case.
 
-All steady callers together add about 2 KB a minute to the Raft log. A caller that asks
-seldom adds up to 75 bytes for each lookup.
+Wall clocks may be wrong, so only log indexes and monotonic time decide whether a lookup
+counts as a miss.
+
+Loops over all lookups or callers pause between their steps (``spreading``). Commands
+are small, as each replica applies a command without a pause.
+
+All steady callers together add about 2 KB a minute to the Raft log. An infrequent
+caller adds up to 75 bytes for each lookup.
 """
 
 import asyncio
@@ -53,37 +59,45 @@ from registry.wire.fields import ANY_NAME
 
 EACH_S = 1.0
 ROUND_S = 10.0
-# Each look-up lengthens the next pause by this, up to a round. Repeated look-ups are
-# then taken as one, which keeps the reporter below a hundredth of the processor.
+# Each lookup lengthens the pause before the next report by this time, up to the end of
+# the round. Repeated lookups in a pause merge into one, which keeps the reporter below
+# 1 % of the CPU.
 PAUSE_PER_LOOKUP_S = 0.000_5
 # The total time that one report may pause.
 RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
-# Tools that follow all services need some time to end the watch of a finished job.
+# An open watch of an empty service counts as a miss only after this time. Tools that
+# watch all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
-# Look-ups that get nothing within this time count as one.
+# Empty lookups of one service count as a single lookup if they are within this time.
 LOOKS_APART_S = 5.0
-# A pulse can lag by two rounds. An older one means that its replica has stopped.
+# A replica confirms its continuously active callers with a timestamp (its pulse), which
+# can lag by two rounds. If the pulse is older than this, the replica has stopped.
 PULSE_LAG_MS = 23_000
-# A caller's time is not written while the catalog shows one that is so recent.
+# A caller's last lookup time is not written again while the stored time is more recent
+# than this.
 RECENT_MS = 10_000
-# How often the log hears that callers still miss a service.
+# While callers keep finding no instance of a service, that is written to the log this
+# often.
 MISS_EACH_S = 600.0
-# At a limit, a caller that has been silent for this time makes room for a new one.
+# When a limit on stored callers is reached, a caller that has been silent for this long
+# is dropped to make room for a new caller.
 IDLE_MS = 600_000
-# The most that a replica writes per second, and in one command.
+# The most bytes that a replica writes per second, and in one command.
 MAX_BYTES, COMMAND_BYTES = 48 * 1024, 24 * 1024
 MAX_MISSED = 100
-# How many idle callers each round selects while the catalog is full.
+# While the catalog's table of callers is full, each round collects up to this many idle
+# callers that may be dropped.
 MAX_IDLE = 2_000
 
 
 class _Sighting(msgspec.Struct, gc=False):
     address: str
-    # Sorted.
+    # The ways in which the caller has looked up the service, sorted.
     ways: tuple[str, ...]
     seen_ms: int
-    # Whether it was seen in this round, and in how many finished rounds in a row.
+    # Whether the caller was seen in the current round, and in how many finished rounds
+    # in a row it was seen.
     is_fresh: bool = True
     rounds: int = 0
 
@@ -93,7 +107,7 @@ class _Sighting(msgspec.Struct, gc=False):
 
 
 class CallerReporter:
-    """Turns this replica's look-ups into commands."""
+    """Turns this replica's lookups into commands for the Raft log."""
 
     def __init__(
         self, context: ReplicaContext, lookups: Lookups, sleep: Sleep = asyncio.sleep
@@ -108,24 +122,29 @@ class CallerReporter:
         self._replica = context.view().node_id
         self._seen: dict[DependencyKey, _Sighting] = {}
         self._due: dict[DependencyKey, None] = {}
-        # The index of the last look-up that got nothing.
+        # Maps a service to the log index at its last lookup that found no instance.
         self._missed: dict[ServiceName, int] = {}
-        # The same for empty look-ups that are a miss only if they are repeated.
+        # Like ``_missed``, but for empty lookups that make the service count as down
+        # only if they are repeated.
         self._looked: dict[ServiceName, int] = {}
-        # The time and the index of each report within LOOKS_APART_S, and the index of
-        # the one before.
+        # The time and the log index of each report in the last LOOKS_APART_S.
+        # ``_settled_index`` is the log index of the newest report that is older than
+        # those.
         self._reports: deque[tuple[float, int]] = deque()
         self._settled_index = 0
         self._idle: list[DependencyKey] = []
         self._taken_ms = self._clock.wall_ms()
         self._taken_s = self._round_s = self._clock.now_s()
         self._watches_s = self._renewal_s = -inf
-        # Since when each service that lists nothing has had an open watch.
+        # Maps each watched service that lists no instance to the time when that was
+        # first noticed.
         self._watched_s: dict[str, float] = {}
-        # The indexes at the last looks at the watches. The first is a grace period old.
+        # The log indexes at which the open watches were last scanned. The first of
+        # these scans was WATCH_GRACE_S ago.
         looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
         self._watch_indexes = deque([0] * looks, maxlen=looks)
-        # A miss renews an outage that was last renewed up to this index.
+        # An empty lookup renews its service's outage only if the outage was last
+        # renewed at or before this log index. The index advances every MISS_EACH_S.
         self._renewal_index = 0
 
     def counters(self) -> dict[str, float]:
@@ -144,7 +163,10 @@ class CallerReporter:
             await self._sleep(min(pause_s, max(EACH_S, left_s)))
 
     async def report(self) -> int:
-        """Take the look-ups and write what is due. Return how many there were."""
+        """Process the buffered lookups, and write the changes that are due.
+
+        Return the number of lookups.
+        """
         now_s = self._clock.now_s()
         is_round = now_s >= self._round_s + ROUND_S
         taken = self._lookups.take(ends_round=is_round)
@@ -169,7 +191,8 @@ class CallerReporter:
             self._round_s = now_s
             await self._end_round()
         if self._context.proposals.has_leader():
-            with suppress(RegistryError):  # The next round finds the same differences.
+            # A failed write needs no retry: the next round finds the same differences.
+            with suppress(RegistryError):
                 commands = int(seconds * MAX_BYTES / COMMAND_BYTES)
                 await self._write_due(commands, has_pulse=is_round)
                 await self._write_looks()
@@ -177,14 +200,16 @@ class CallerReporter:
         return len(taken)
 
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
-        """Record look-ups. Return the services of those that got no instance."""
+        """Record lookups. Return the services for which a lookup found no instance."""
         naming, empty = Naming(self._catalog), set()
         lacks = LackingTags(self._catalog).lacks
         has_stamps = self._catalog.rules.version_traffic
         has_link = self._catalog.failovers.has_link
         async for part in self._spreader.steps(taken):
             for ((service, asked, said, token), address), index in part:
-                # Without such a link, this is no remote service, but a URL's password.
+                # A name like ``a@b`` is a remote service only if a link to ``b``
+                # exists. Otherwise it may be a password from a URL, and must not be
+                # stored.
                 if may_be_login(service) and not has_link(datacenter_of(service)):
                     continue
                 how, *tags = asked.split(TAG)
@@ -200,7 +225,8 @@ class CallerReporter:
                 if outage and way == WATCH:
                     began_by = self._watch_indexes[0]
                     outage = missed_outage(self._catalog, service, began_by)
-                # Any caller keeps the outage of a lost service from expiring.
+                # If the service has lost its last instance, any lookup keeps its outage
+                # from expiring, even a lookup that is marked FOUND.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
                 ):
@@ -214,7 +240,12 @@ class CallerReporter:
     def _note_miss(
         self, name: ServiceName, outage: Outage, way: str, index: int
     ) -> None:
-        """A watch that stays open keeps asking. The catalog counts other look-ups."""
+        """Record a lookup that found no instance.
+
+        It counts as a miss at once if the outage is already known, or if it is a watch
+        that has stayed open. Other lookups go to the catalog, which counts them until
+        there are enough for a miss.
+        """
         is_known = outage.was_missed or outage.reason is Reason.ENDED
         watched_s = self._watches_s - self._watched_s.get(name, inf)
         stays = way == WATCH and watched_s >= WATCH_GRACE_S
@@ -253,7 +284,8 @@ class CallerReporter:
 
     async def _end_round(self) -> None:
         callers = self._catalog.callers
-        # Before a restart, this replica may have marked callers as steady.
+        # Track the callers that the catalog shows as steady at this replica, as the
+        # replica may have marked them before a restart.
         async for part in self._spreader.steps(self._steady()):
             for key in part:
                 if key not in self._seen and (stored := callers.entries.get(key)):
@@ -282,7 +314,7 @@ class CallerReporter:
         return list(self._catalog.callers.steady.get(self._replica, ()))
 
     def _differs(self, stored: Dependency | None, seen: _Sighting) -> bool:
-        """True if the catalog must hear of this sighting now."""
+        """True if the catalog's record of a caller must be updated now."""
         if stored is None or (
             seen.ways != stored.ways and all_ways(seen.ways, stored.ways) != stored.ways
         ):
@@ -305,7 +337,11 @@ class CallerReporter:
         return state is ServiceState.UNKNOWN and name != EVERYTHING
 
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
-        """Write the pulse last, as a former steady caller would keep its time old."""
+        """Write the due callers, in at most ``commands`` commands.
+
+        The pulse goes into the last command. Written earlier, it would still cover
+        callers that have stopped, and so would keep their old time.
+        """
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()
             is_last = not (left and self._due)
@@ -345,7 +381,7 @@ class CallerReporter:
         await self._context.propose(command)
 
     async def _take_due(self) -> tuple[list[Dependency], list[DependencyKey]]:
-        """Return the dependencies for one command, and the keys that they evict."""
+        """Return the callers for one command, and the idle callers that they evict."""
         written: list[Dependency] = []
         dropped: list[DependencyKey] = []
         size_bytes = 0
@@ -380,7 +416,10 @@ class CallerReporter:
     def _rivals(
         self, service: str, *, is_unknown: bool
     ) -> tuple[object, Iterable[DependencyKey]]:
-        """Return a name for the limit that is reached, and what counts towards it."""
+        """Find the limit that keeps a new caller out.
+
+        Return an id for that limit, and the stored callers that count towards it.
+        """
         callers = self._catalog.callers
         if callers.is_full(service):
             return service, (k for k in callers.of_service[service] if k[1] != OTHERS)
@@ -392,7 +431,7 @@ class CallerReporter:
         return stored is not None and self._taken_ms - callers.seen_ms(stored) > IDLE_MS
 
     def _give_up(self, key: DependencyKey) -> None:
-        """Note only that the service has further callers."""
+        """Drop a caller that has no room, and count it among the service's OTHERS."""
         seen = self._seen.pop(key)
         if key[1] != OTHERS:
             self._lookups.dropped += 1

@@ -1,6 +1,7 @@
-"""The nearest name of each unknown name, searched in the background.
+"""Suggests the most similar service name for each unknown name that is looked up.
 
-A search of a large catalog takes seconds, and the list of outages must not wait for it.
+The searches run in the background: a search of a large catalog takes seconds, and the
+list of outages must not wait for it.
 """
 
 import asyncio
@@ -15,10 +16,11 @@ from registry.support.names.remote_names import is_remote
 
 WAIT_S = 0.2
 MAX_SEARCHES, MAX_RESULTS = 40, 1_000
-# A result is used for this multiple of the time that its search took, up to a limit.
+# A result is cached for KEPT_FACTOR times as long as its search took, but at most for
+# MAX_KEPT_S.
 KEPT_FACTOR, MAX_KEPT_S = 1_000, 3_600.0
 
-# What the client may discover, and the unknown name.
+# A cache key: the client's permissions to discover services, and the unknown name.
 _Key = tuple[Hashable, str]
 
 
@@ -31,15 +33,17 @@ class Suggestions:
         self._lane = context.pacer.lane("suggestions")
         self._one_at_a_time = asyncio.Lock()
         self._searches: dict[_Key, asyncio.Task[None]] = {}
-        # The nearest name, and when to search again.
+        # The most similar name for each key, and the time at which that result expires.
         self._results: Cache[_Key, tuple[str | None, float]] = Cache(MAX_RESULTS)
 
     async def of(
         self, names: Collection[str], permissions: Hashable, sees: Sees
     ) -> list[str | None]:
-        """Return each nearest name; None if there is none, or it is not found yet.
+        """Return the most similar known name for each of ``names``.
 
-        Clients with equal ``permissions`` must see the same services.
+        An entry is None if no name is similar, or if its search has not finished.
+        Results are cached by ``permissions``, so clients with equal ``permissions``
+        must be able to discover the same services.
         """
         keys, searches = [(permissions, name) for name in names], self._searches
         for key in keys:
@@ -51,7 +55,11 @@ class Suggestions:
         return [self._results.get(key, (None, 0.0))[0] for key in keys]
 
     def _candidates(self, name: str) -> Iterable[str]:
-        """Our own ``shop`` is no correction of ``shop@west``, nor the reverse."""
+        """Return the names that may be suggested for ``name``.
+
+        A local name such as ``shop`` is never suggested for a remote name such as
+        ``shop@west``, or the reverse.
+        """
         if is_remote(name):
             return self._catalog.instances.remote_names.all()
         return chain(self._catalog.names(), list(self._catalog.outages.down))

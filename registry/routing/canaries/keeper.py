@@ -1,8 +1,9 @@
-"""The leader's duty to keep the splits of releases up to date.
+"""A task of the leader that keeps the traffic splits of releases up to date.
 
-A version that comes later gets its share of the calls, and a split that has no
-instances to keep apart is removed. The leader touches no split that people wrote.
-Only our own instances count, and the split stays while a service is failed over.
+A version that appears during a release gets its share of the calls. A split is removed
+once it no longer separates any instances. The leader never changes a split that was
+written by hand. Only instances in this datacenter count, and the split stays while a
+service is failed over.
 """
 
 import asyncio
@@ -17,7 +18,8 @@ from registry.selection.lookups import callee_in, destinations_in
 from registry.state.catalog.commands import SetPolicy
 
 EACH_S = 1.0
-# How long a needless split stays, as a retired version that crashed may come back.
+# A split that is no longer needed is removed only after this time, as a retired version
+# that has crashed may come back.
 NEEDLESS_S = 600.0
 
 
@@ -29,27 +31,32 @@ def planner_of(context: ReplicaContext, name: str, strategy: str) -> Planner:
 
 
 class SplitKeeper:
-    """``strategy`` is the balancing for a policy that names none."""
+    """Adapts the splits of releases to the instances that exist now.
+
+    ``strategy`` is the load balancing strategy if a policy sets none.
+    """
 
     def __init__(self, context: ReplicaContext, strategy: str) -> None:
         self._context = context
         self._catalog = context.catalog
         self._lane = context.pacer.lane("releases")
         self._strategy = strategy
-        # The index of each service and the position of its policy at the last look.
+        # Maps a service to its log index and its policy's log position at the last
+        # check, so that unchanged services can be skipped.
         self._seen: dict[ServiceName, tuple[int, int]] = {}
         self._needless_since_s: dict[ServiceName, float] = {}
 
     async def run(self) -> None:
-        """Look at the releases until cancelled."""
+        """Check the releases every second, until cancelled."""
         self._seen, self._needless_since_s = {}, {}
         while True:
             await asyncio.sleep(EACH_S)
-            with suppress(RegistryError):  # The next round finds the same differences.
+            # A failed write needs no retry: the next check finds the same differences.
+            with suppress(RegistryError):
                 await self.look()
 
     async def look(self) -> None:
-        """Write the changes that are due."""
+        """Check each release once, and write the policies whose split must change."""
         releases = self._catalog.policies.history.releases
         for name in self._seen.keys() - releases.keys():
             del self._seen[name]
@@ -81,7 +88,8 @@ class SplitKeeper:
         catalog = self._catalog
         if catalog.policies.in_force(name).failover:
             found = taker(destinations_in(catalog, callee_in(catalog, name)))
-            # If the calls fail, the failover takes them as soon as it has an instance.
+            # A service whose calls reach no instance at all also counts as failed over,
+            # as its failover takes the calls as soon as it has an instance.
             if found is None or found.name != name:
                 return True
         return catalog.failovers.get(name) is not None
@@ -100,5 +108,7 @@ class SplitKeeper:
             else:
                 self._needless_since_s.setdefault(name, self._context.clock.now_s())
             return planner.adapted()
-        except CanaryRefused:  # The last share still takes what the others cannot.
+        # Keep the split as it is. Its last share, for any version, still takes the
+        # calls that the other shares cannot serve.
+        except CanaryRefused:
             return None

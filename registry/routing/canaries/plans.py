@@ -1,12 +1,14 @@
-"""The policy that each step of a release needs. Pure.
+"""Computes the policy for each step of a canary release. No I/O.
 
-A release owns the default route, and leaves the rest of the policy alone. Its split is
+A release owns the policy's default route, and leaves the rest of the policy alone. The
+route's split has these shares, in this order:
 
     the other versions, the canary, the retired versions at 0 %, any version at 0 %
 
-A share without instances passes its calls on in this order, so no step fails a call.
-The other versions divide their part by their instances. A subset cannot say "every
-version but this one", so the leader keeps the split up to date (``keeper``).
+If a share has no instances, its calls go to the first share that has some, so no step
+of a release makes calls fail. The other versions divide their part of the calls in
+proportion to their instances. A subset cannot say "every version except the canary", so
+the leader updates the split when versions appear or disappear (``keeper``).
 """
 
 from collections import defaultdict
@@ -49,9 +51,10 @@ class Plan(NamedTuple):
 
 
 class Planner:
-    """Plans for one service at one moment. Its methods raise CanaryRefused.
+    """Plans the release steps of one service, from its state at one moment.
 
-    Those that return None have found nothing to change.
+    The methods raise CanaryRefused if a step is not possible, and return None if there
+    is nothing to change.
     """
 
     def __init__(
@@ -62,7 +65,7 @@ class Planner:
         release: Release | None,
         strategy: str,
     ) -> None:
-        """``strategy`` is the balancing for a policy that names none."""
+        """``strategy`` is the load balancing strategy if the policy sets none."""
         split = split_of(policy)
         if split is None:
             raise CanaryRefused(
@@ -71,7 +74,8 @@ class Planner:
             )
         self._name, self._policy, self._release = name, policy, release
         self._conditions, self._pcts = split
-        # The weight of each version's healthy instances; 0 if none is healthy.
+        # Maps each version to the total weight of its healthy instances, which may be
+        # 0.
         weights: dict[str, float] = defaultdict(float)
         for one in view.every() if view else ():
             if is_in(one.registration, self._conditions):
@@ -86,7 +90,7 @@ class Planner:
     def share(
         self, version: str, pct: float, now_ms: int, *, counts_old: bool = False
     ) -> Plan | None:
-        """Give a version a share of the calls. Also raises UnknownVersion."""
+        """Give a version ``pct`` percent of the calls. May raise UnknownVersion."""
         self._demand_known(version)
         release, is_going_on = self._release, self._is_running(version)
         if is_going_on and self._pcts.get(version) == pct:
@@ -154,11 +158,12 @@ class Planner:
         return self._plan(_divided(others, 100), retired | {version}, release)
 
     def adapted(self) -> Plan | None:
-        """Divide the calls among the versions that are there now."""
+        """Plan a split that divides the calls among the versions that exist now."""
         release = self._release
         assert release is not None
         if self._would_swamp():
-            # A retired version must not get a share back before its time.
+            # Drop the split only during a running release. After a release, dropping it
+            # would give calls to a retired version again.
             return self.without_split() if self._is_running(release.version) else None
         canary = release.version if release.phase is ReleasePhase.RUNNING else ANY
         retired = self._retired(canary)
@@ -175,7 +180,7 @@ class Planner:
         return self._plan(pcts, retired, replace(release, keeps_proportions=False))
 
     def is_needless(self) -> bool:
-        """True if the split has no instances to keep apart."""
+        """True if the split can be removed, as it no longer separates any instances."""
         release, versions = self._release, self._weights.keys()
         assert release is not None
         if release.phase is ReleasePhase.RUNNING:
@@ -185,10 +190,12 @@ class Planner:
         return (is_one_sided or self._would_swamp()) and not release.keeps_proportions
 
     def _would_swamp(self) -> bool:
-        """True if a few new instances would get the calls that many others have now.
+        """True if adapting the split would overload a few new instances.
 
-        That is so when the versions with the main share are gone, as after a roll-out
-        that went on without a promotion, and a later version begins to arrive.
+        This happens if the versions with the main share are gone, as after a rollout
+        that was completed without a promotion, and the first instances of a later
+        version arrive. Those few instances would get the calls that many instances
+        share now.
         """
         release, weights = self._release, self._weights
         assert release is not None
@@ -199,7 +206,7 @@ class Planner:
         return named <= stand_ins and 0 < later < sum(weights[v] for v in named)
 
     def without_split(self) -> Plan:
-        """End the release: every version gets calls by its instances."""
+        """End the release, so that the calls are balanced over all instances."""
         policy = without_split(self._policy)
         return Plan(None if policy == DEFAULT else policy, None)
 
@@ -218,7 +225,11 @@ class Planner:
         return version in (None, release.version)
 
     def _ended(self, version: str, phase: ReleasePhase, now_ms: int) -> Release:
-        """The release keeps its attempt, so the calls behind its verdict are kept."""
+        """Return the release record for a promotion or a rollback.
+
+        The record keeps the release's start time, so that the calls on which its
+        verdict was based are not discarded.
+        """
         last = self._release
         step_ms = max(now_ms, last.step_ms + 1 if last else 0)
         return Release(version, phase, last.began_ms if last else 0, step_ms)
@@ -255,7 +266,10 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """Return the canary of another release, if that has no instance left."""
+        """Return the canary of another running release, which is then retired.
+
+        Raises CanaryRefused if that canary still has an instance.
+        """
         release = self._release
         if release is None or not self._is_running(release.version):
             return set()
@@ -280,12 +294,18 @@ class Planner:
         return retired - {canary, ANY}
 
     def _has_others_in_use(self, canary: str) -> bool:
-        """False after a mistake such as `V1` for `v1`, which retires no version."""
+        """False if the split's other shares name only versions without instances.
+
+        That suggests a typo, such as `V1` for `v1`, which must not retire any version.
+        """
         in_use = {version for version, pct in self._pcts.items() if pct} - {canary}
         return not in_use or not in_use.isdisjoint(self._weights)
 
     def _others(self, canary: str, retired: set[str]) -> tuple[dict[str, float], bool]:
-        """Return the weights of the other versions, and if they were set by hand."""
+        """Return the weights of the versions that share the rest of the calls.
+
+        The second result is True if these weights were set by hand.
+        """
         left_out = {canary, ANY, *retired}
         healthy = {v: w for v, w in self._weights.items() if w and v not in left_out}
         named = {v: pct for v, pct in self._pcts.items() if pct and v not in left_out}
@@ -305,9 +325,11 @@ class Planner:
                 f"{self._name} has too many versions: a split can name"
                 f" {rules.MAX_SHARES - 1}"
             )
-        # A version that keeps crashing has no instance now and then.
+        # Also keep the retired versions that have no instance now, as a version that
+        # keeps crashing may come back.
         gone = sorted(retired - {*present}, key=lambda v: (v != release.version, v))
-        # A version that was just rolled back is the last to stand in for the others.
+        # Put a version that was just rolled back last, so that it gets calls only if no
+        # other retired version can take them.
         named = sorted((present + gone)[:room], key=lambda v: v == release.version)
         pcts = pcts | dict.fromkeys([*named, ANY], 0.0)
         shares = [
@@ -324,7 +346,10 @@ class Planner:
 
 
 def _divided(weights: dict[str, float], pct: float) -> dict[str, float]:
-    """Divide a share. No version gets 0, which would retire it."""
+    """Divide ``pct`` among versions by their weights.
+
+    No version gets 0 %, as that would retire it.
+    """
     each = pct / sum(weights.values())
     pcts = {v: max(LEAST_PCT, round(each * weight, 3)) for v, weight in weights.items()}
     largest = max(pcts, key=pcts.__getitem__)

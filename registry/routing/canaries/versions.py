@@ -1,4 +1,4 @@
-"""The versions of a service as clients see them."""
+"""Builds the responses about a service's versions, their traffic and verdicts."""
 
 from collections import Counter
 from collections.abc import Collection
@@ -36,9 +36,10 @@ from registry.wire.traffic import (
     VersionVerdict,
 )
 
-# The versions in an answer.
+# The most versions in one response.
 MAX_SHOWN = 100
-# The shares of a service with more instances are computed in paced steps.
+# If a service has more instances than this, the computation of its versions' shares
+# yields to the event loop between its steps.
 MAX_UNPACED = 5_000
 NO_CALLS = "no call has been reported for it"
 NOT_COMPARED = "none of its calls has been compared yet"
@@ -49,7 +50,8 @@ class Shares(NamedTuple):
 
     policy: Policy
     pcts: dict[str, float]
-    # The instances of other datacenters, while calls go there.
+    # The number of remote instances of each version, while the calls go to another
+    # datacenter.
     remote: Counter[str]
 
 
@@ -59,7 +61,7 @@ class Versions:
     def __init__(
         self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
     ) -> None:
-        """``strategy`` is the balancing for a policy that names none."""
+        """``strategy`` is the load balancing strategy if a policy sets none."""
         self._catalog = context.catalog
         self._clock = context.clock
         self._pacer = context.pacer
@@ -118,7 +120,7 @@ class Versions:
         return TrafficList(shown, max(0, len(names) - limit))
 
     async def matched(self, name: str) -> set[str]:
-        """Return the versions that get calls from the routes with a match."""
+        """Return the versions that get calls from routes with match conditions."""
         service, lane = callee_in(self._catalog, name), self._pacer.lane("traffic")
         versions: set[str] = set()
         for conditions in filter(None, routes_of(service.policy)):
@@ -127,7 +129,10 @@ class Versions:
         return versions
 
     async def prepare(self, name: str) -> Shares | None:
-        """Compute the shares of a large service with pauses; None for a small one."""
+        """Compute a large service's shares, yielding to the event loop in between.
+
+        Returns None for a small service, whose shares ``versions`` computes itself.
+        """
         service, lane = callee_in(self._catalog, name), self._pacer.lane("traffic")
         if service.view is None or len(service.view.instances) <= MAX_UNPACED:
             return None
@@ -154,7 +159,8 @@ class Versions:
         _, shares, remote = prepared
         every = remote.copy()
         every.update(i.registration.version for i in (view.instances if view else ()))
-        # A release must not go on with instances that a failover has replaced.
+        # During a failover, do not count ejected instances as listed. A release must
+        # not advance on instances that get no calls.
         is_failed_over = bool(remote) or not shares
         listed = Counter(
             one.registration.version
@@ -165,7 +171,8 @@ class Versions:
         judged = self.comparisons.of(name)
         release = catalog.policies.release(name)
         canary = canary_of(policy, release)
-        # The calls before a release do not count for it.
+        # During a release, the last minute's calls are not used for a verdict, as they
+        # may be from before the release.
         is_released = release is not None and release.phase is ReleasePhase.RUNNING
         absent = Absences(view.instances if view and canary else ())
         has_ended = release is not None and not is_released
@@ -216,7 +223,11 @@ class Versions:
     def foremost(
         self, name: str, versions: list[VersionTraffic], limit: int
     ) -> list[VersionTraffic]:
-        """Keep the canary, worse versions with calls, and then the largest versions."""
+        """Return at most ``limit`` of the versions, sorted by name.
+
+        The canary is kept first, then worse versions that get calls, then the busiest
+        versions.
+        """
         if len(versions) <= limit:
             return versions
         canary = canary_of(
@@ -245,7 +256,7 @@ class Versions:
 
 
 def _remote_instances(found: Destination | None) -> Counter[str]:
-    """Count by version the instances of other datacenters while calls go there."""
+    """Count the remote instances that get a destination's calls, by version."""
     groups = {next(found.groups(s)) for s in found.split.in_use} if found else ()
     listed = found.view.listed if found and found.view else ()
     every = (i.registration for i in chain(listed, *(g.instances for g in groups)))

@@ -1,1 +1,1 @@
-"""Reports on calls, and their way to the leader."""
+"""Takes the callers' reports on their calls, and passes them on to the leader."""

@@ -54,7 +54,8 @@ class Attribution:
 
         ``name`` is the id or address in the report, and ``present`` is the instance
         that has it now. If ``present`` has replaced an earlier registration at that
-        address, and the call began before that one ended, the earlier one counts.
+        address, and the call began before the earlier registration ended, the call
+        counts for the earlier registration.
         """
         if present is None:
             ended = self._ended_at(service, name)

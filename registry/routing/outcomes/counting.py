@@ -79,7 +79,7 @@ def is_judged(settings: BreakerSettings, *, is_enabled: bool) -> bool:
 
 
 class Tally:
-    """Counts of calls that ended one after the other."""
+    """Running counts of calls, added in the order in which the calls ended."""
 
     __slots__ = (
         "connect_errors",
@@ -96,7 +96,11 @@ class Tally:
         self.trailing = self.trailing_connect = 0
 
     def add(self, counts: Counts | Tally, *, are_old: bool = False) -> None:
-        """Add calls that ended after all others so far, except for old successes."""
+        """Add calls that ended after all the calls counted so far.
+
+        With ``are_old``, the successes ended earlier, so they do not end the current
+        streak of failures.
+        """
         ok, errors = counts.ok, counts.errors
         self.ok += ok
         self.slow += counts.slow

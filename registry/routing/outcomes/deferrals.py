@@ -1,20 +1,24 @@
-"""Decides whose successes a busy replica can wait for.
+"""Lets callers delay their reports of successes while a replica is busy.
 
-    response to a report: defer_ms ----> the caller keeps its quick successes that long
-    a failure in the log: event report -> it sends them, and is prompt again
+    response to a report has defer_ms -> the caller may hold fast successes that long
+    a failure is in the log -> event "report" -> the caller sends them, stops deferring
 
-Breakers and alerts take silence for evidence. Three rules keep that true:
+Breakers and alerts assume that if no successes are reported, there were none. Three
+rules keep that assumption true:
 
 1. **A deferral is shorter than the breaker's window, and covers only the instances in
-   the caller's last report.** So at a first failure, the replicas have successes of
-   every caller of that instance, and the leader need not wait for more.
-2. **The first failure at any replica ends all deferrals of its service.** The successes
-   then arrive within the time that prompt callers take, and for which the judges wait
-   anyway. So a caller may defer only while it follows the service by a stream.
-3. **Old successes count in rates, but end no row of failures and pass no trial.**
+   the caller's last report.** So when an instance first fails, the replicas already
+   have recent successes from each of its callers, and the leader need not wait for
+   more.
+2. **The first failure at any replica ends all deferrals for that service.** The
+   deferred successes then arrive within the normal reporting delay, for which breakers
+   and alerts wait anyway. The event that ends a deferral is sent on a watch stream, so
+   a caller may defer only while it watches the service.
+3. **Deferred successes count in rates, but do not end a streak of failures, and do not
+   count as trial calls.**
 
-A replica is busy by the reports that prompt callers would send. Its CPU would be no
-measure, as deferrals lower it.
+A replica's load is measured by the reports that it would get without deferrals. CPU use
+would be a bad measure, as deferrals lower it.
 """
 
 from math import inf
@@ -28,29 +32,32 @@ from registry.state.catalog.machine import Listener
 from registry.state.catalog.policies.policy import WindowType
 from registry.support.bounded_map import BoundedMap
 
-# A replica is busy from so many reported instances a second, on average over a period.
+# A replica counts as busy if it gets reports on at least this many instances per
+# second, on average over PERIOD_S.
 BUSY_PER_S = 200.0
-# Callers stay prompt for this time after a failure. The load is measured over the same
-# time, so a replica that has just started knows all failures before it defers.
+# After a failure, the callers of that service may not defer reports for this long. A
+# replica measures its load for the same time before it allows deferrals, so even a
+# replica that has just started knows of all failures in this time.
 PERIOD_S = 30.0
 MAX_FAILING = 50_000
 
 
 class Deferrals(Listener):
-    """Knows this replica's load of reports, and the services that fail anywhere."""
+    """Tracks this replica's load of reports, and which services have failed lately."""
 
     def __init__(self, context: ReplicaContext, counter: CallCounter) -> None:
         self._context, self._counter = context, counter
         self._now_s = context.clock.now_s
         self.busy_per_s = BUSY_PER_S
         self._failed_s = BoundedMap[str, float](MAX_FAILING)
-        # The services that have begun to fail. The streams' broadcast removes them.
+        # The services that have just begun to fail, so that their deferrals must end.
+        # The broadcast to watch streams sends that event, and removes the entries.
         self.ended = BoundedMap[str, None](MAX_FAILING)
         self.restored()
         context.listen(self)
 
     def restored(self) -> None:
-        """Failures may have been skipped, so a new period begins."""
+        """Allow no deferrals for PERIOD_S, as a snapshot may skip failures."""
         self._since_s, self._load, self.is_busy = self._now_s(), 0.0, False
 
     def heard(self, position: int, command: Outcomes) -> None:
@@ -59,13 +66,18 @@ class Deferrals(Listener):
                 self._fail(item.key[0])
 
     def counted(self, command: NoteTraffic) -> None:
-        """These counts come later, but also have the calls that no breaker judges."""
+        """Note the failures in the traffic metrics.
+
+        These arrive later than ``Outcomes``, but also cover the calls that no breaker
+        judges.
+        """
         for counts in command.items:
             if counts.errors or counts.hung or counts.overdue or counts.waiting:
                 self._fail(counts.key[0])
 
     def _fail(self, service: str) -> None:
-        # Another replica's period may have ended a little sooner.
+        # End the deferrals even if the last failure was slightly less than PERIOD_S
+        # ago, as another replica may already have allowed them again.
         if self._calm_s(service) > PERIOD_S - SUCCESS_S:
             self.ended.put(service, None)
         self._failed_s.put(service, self._now_s())
@@ -74,14 +86,18 @@ class Deferrals(Listener):
         return self._now_s() - self._failed_s.get(service, -inf)
 
     def add_load(self, instances: int, deferred_ms: int) -> None:
-        """Note a report with the counts of instances, and their delays together."""
+        """Add one report to this replica's load.
+
+        ``instances`` is the number of instances in the report, and ``deferred_ms`` is
+        the sum of the times for which their counts were deferred.
+        """
         self._load += instances + deferred_ms / 1_000 / SUCCESS_S
         if (took_s := self._now_s() - self._since_s) >= PERIOD_S:
             self.is_busy = self._load >= self.busy_per_s * took_s
             self._since_s, self._load = self._now_s(), 0.0
 
     def defer_ms(self, service: str) -> int:
-        """Return for how long a caller may keep its successes; 0: it is prompt."""
+        """Return how long a caller may delay reporting successes; 0 allows no delay."""
         catalog = self._context.catalog
         if not (self.is_busy and catalog.rules.deferred_reports):
             return 0

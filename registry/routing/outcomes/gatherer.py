@@ -4,9 +4,9 @@
     Outcomes of other replicas -> heard -> reports for our own picks -> add
 
 While all calls pass, nothing is written. One command is in flight at a time, the next
-one follows a quarter of a second later at the earliest, and idle tasks do not wake
-up. Outcomes are sent again only if the log has certainly not taken them: a failure that
-counts twice could eject a good instance.
+command follows a quarter of a second later at the earliest, and idle tasks do not wake
+up. Outcomes are sent again only if the log has certainly not accepted them, because a
+failure that counts twice could eject a good instance.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ SEND_EACH_S = 0.25
 # timeout first: unlike a timeout here, its error can say whether the command may be in
 # the log.
 GRACE_S = 0.5
-# The pause after a command that the log has not taken.
+# The pause before a retry, after a command that did not reach the log.
 RETRY_S = 1.0
 # A tracked pick has a lease, which counts its call as in flight. The task that ends
 # these leases works in batches, with at least this pause between them.
@@ -79,7 +79,7 @@ class OutcomeGatherer(Listener):
     def __init__(
         self, context: ReplicaContext, leases: PickLeases, *, is_enabled: bool
     ) -> None:
-        """``is_enabled``: whether breakers are on where a policy has no mode."""
+        """``is_enabled`` says whether breakers are on if a policy sets no mode."""
         self._context = context
         self._catalog = context.catalog
         self._clock = context.clock
@@ -174,7 +174,7 @@ class OutcomeGatherer(Listener):
             self._send_soon.set()
 
     def forward(self, report: PickReport) -> None:
-        """Send the report of a call to the replica that picked."""
+        """Send a call's report to the replica that made the pick."""
         self._pending.forward(report, self._clock.now_s())
         self._send_soon.set()
 
@@ -274,7 +274,7 @@ class OutcomeGatherer(Listener):
             self._pending.give_back(batch, self._clock.now_s())
             return RETRY_S
         except (RegistryError, TimeoutError) as error:
-            # The log may have taken the command.
+            # The command may be in the log, so it must not be sent again.
             self._lost += batch.calls
             if not isinstance(error, OutcomeUnknown | TimeoutError):
                 _log.warning("Outcomes were refused", error=str(error))

@@ -1,4 +1,4 @@
-"""Reported calls that are not in the log yet. Bounded; each is sent at most once.
+"""Buffers reported calls, in bounded memory. Each call is logged at most once.
 
     all windows --a failure, or the breaker is not closed--> due --take--> Batch --> log
         ^------------------ give_back: it is certain that the log has not taken it ---'
@@ -7,10 +7,10 @@ Each instance has a window of buckets, with one tally for each reporter:
 
     older  [ bucket | bucket | ... | bucket ]  newest
 
-While all calls pass, nothing is due: old buckets are dropped and the log gets no write.
-After a failure the whole window is sent, since the leader needs the successes for its
-rates. For the rest of the window successes are sent too, but are batched for up to
-``SUCCESS_WAIT_S``.
+While all calls pass, nothing needs to be sent: old buckets are dropped and the log gets
+no write. After a failure the whole window is sent, since the leader needs the successes
+for its rates. For the rest of the window successes are sent too, but are batched for up
+to ``SUCCESS_WAIT_S``.
 """
 
 import math
@@ -30,8 +30,9 @@ MAX_TALLIES = 400_000
 # The most reports that wait to be forwarded to the replicas that picked. Beyond that,
 # the oldest is dropped.
 MAX_PICKS = 10_000
-# The most reporters in one window. All further reporters count together as OTHERS.
-# Twice as many have a name if their calls fail, so that a broken caller stands out.
+# The most reporters that one window counts by name. All further reporters count
+# together as OTHERS. The limit is doubled for reporters whose calls fail, so that a
+# broken caller can be identified.
 MAX_REPORTERS = 8
 OTHERS = "others"
 
@@ -44,8 +45,9 @@ PICKS_AT_ONCE = 500
 BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
-# Successes that were reported so long ago end no row of failures at the leader. Those
-# from before an overdue call are that old.
+# Successes that were reported at least this long ago are marked as old, and do not end
+# a streak of failures at the leader. A call takes longer than this to become overdue,
+# so the successes from before it began count as old.
 OLD_S = 4.0
 
 _NEVER_S = -math.inf
@@ -168,7 +170,7 @@ class PendingWindow:
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
-        """Return whether a call failed within the window, sent already or not.
+        """True if a call failed within the window, even if it was already sent.
 
         The first success after a failure is always sent, as it ends the leader's count
         of consecutive failures.
@@ -205,8 +207,8 @@ class PendingWindow:
         for bucket in self._buckets:
             for reporter, tally in bucket.tallies.items():
                 sums.setdefault(reporter, Tally()).add(tally)
-        # The leader counts failures in a row in this order, so the reporters whose last
-        # calls failed come last.
+        # The leader counts consecutive failures in the order of the items. So the
+        # reporters whose last calls failed come last.
         ordered = sorted(sums.items(), key=lambda item: item[1].trailing > 0)
         are_old = now_s >= self._passed_s + OLD_S
         return tuple(
@@ -416,7 +418,7 @@ class PendingOutcomes:
         return batch
 
     def give_back(self, batch: Batch, now_s: float) -> None:
-        """Put back a batch that the log has certainly not taken. It is due at once."""
+        """Put back a batch that is certainly not in the log, to send it again."""
         for pick in reversed(batch.picks):
             if len(self._picks) < MAX_PICKS:
                 self._picks.appendleft(pick)

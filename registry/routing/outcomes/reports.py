@@ -1,4 +1,4 @@
-"""Reports of clients on their calls: one call by the id of its pick, or many at once.
+"""Handles the reports in which clients tell how their calls ended.
 
     the report names                          then
     a pick of this replica, in flight         its lease ends, and the call counts
@@ -6,8 +6,8 @@
     a pick of another replica                 it is forwarded if a breaker may need it
     a service and an instance                 the calls count
 
-A report takes O(1) in memory and waits for nothing. The leader decides later, on the
-reports to all replicas, whether a breaker changes.
+A report takes O(1) in memory and waits for nothing. The leader decides later whether a
+breaker changes, from the reports that all replicas have received.
 
 For the traffic metrics of a service (rate, errors, latency), a call counts at the
 replica that got its report, whatever has become of its instance, lease or breaker. The
@@ -18,9 +18,10 @@ skip an unreachable instance (``local_skips``).
 The most common report, one success of a named instance, has a fast path. A replica
 wakes up for each such report with cold CPU caches, so it responds at once and counts
 many reports together later. Successes in a list of reports take the fast path too, and
-are counted at the end of the list. Whatever reads or changes the counts calls
-``settle`` first. So a success counts before any later failure, with the time, the
-breaker and the policy of its arrival.
+are counted at the end of the list. All code that reads or changes the counts first
+calls ``settle``, which counts the buffered successes. So a success counts before any
+later failure, and with the time, the breaker state and the policy that applied when it
+arrived.
 """
 
 import asyncio
@@ -73,7 +74,8 @@ from registry.support.names.addresses import (
 from registry.support.names.remote_names import plain_name
 from registry.wire.routing import ReportAnswer
 
-# Reports are ignored in these states. Trial calls of a half-open breaker do count.
+# Reports are ignored while the instance's breaker is in one of these states. The trial
+# calls of a half-open breaker do count.
 _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # Traffic metrics cover this time. If a report covers a longer time, its counts are
 # scaled down to this length.
@@ -85,7 +87,8 @@ MAX_TARGETS = 20_000
 # The most instances whose latest routing keys are remembered.
 MAX_KEYED = 10_000
 
-# Takes a service, and the keyword arguments of ``TrafficMeter.add``.
+# A function that adds calls to the traffic metrics. It takes a service, and the keyword
+# arguments of ``TrafficMeter.add``.
 AddTraffic = Callable[..., None]
 # A buffered success: the time of its arrival, the instance as it was then, the
 # reporter, the function that counts its traffic, its latency in ms, and its status.
@@ -133,20 +136,24 @@ class Report(Struct, frozen=True, gc=False):
     hung: int = 0
     # How many of the ``timeout`` calls had also hung.
     hung_timeouts: int = 0
-    # The calls that have just become overdue, and all overdue calls that still wait.
-    # Each is reported again when it ends, and is then ``excused``.
+    # ``overdue`` counts the running calls that have just become overdue, and
+    # ``waiting`` counts all overdue calls that are still running. Each such call is
+    # reported again when it ends, and then counts in ``excused``, so that breakers
+    # count it only once.
     overdue: int = 0
     waiting: int = 0
-    # The longest wait of a call that has ended.
+    # The longest time that any of the ended calls has waited.
     longest_ms: float = 0.0
     # The status of one of the ``error`` calls.
     failed_with: int = 0
     # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
     excused: int = 0
-    # The calls ended within this time before the report; 0: just now.
+    # The calls ended within this many ms before the report. 0 means that they have just
+    # ended.
     window_ms: int = 0
-    # How much longer than usual the caller has collected these calls, and whether the
-    # last success is older than that of a prompt report can be.
+    # ``deferred_ms`` is how much longer than usual the caller has held back this
+    # report. ``are_old`` is True if even the last success is older than the normal
+    # reporting delay.
     deferred_ms: int = 0
     are_old: bool = False
     # The latencies of some of the counted calls.
@@ -171,7 +178,7 @@ class Report(Struct, frozen=True, gc=False):
 
     @property
     def results(self) -> dict[str, int]:
-        """The calls by their result, provided that they have failed."""
+        """The number of calls for each kind of error. Use it only if calls failed."""
         if self.instance == NO_INSTANCE:
             return {"no_instance": self.error or 1}
         status = self.status or self.failed_with
@@ -251,8 +258,9 @@ class Reports(Listener):
         """Process the reports of one client.
 
         ``reporter`` identifies the client, as breakers limit how much one client's
-        reports can weigh. ``may_defer``: it gets the answer, and could report later.
-        ``are_calm``: all reports are counts of quick successes without routing keys.
+        reports can weigh. ``may_defer`` is True if the client reads the response, and
+        is able to delay its next reports. ``are_calm`` is True if all reports are
+        counts of fast successes without routing keys.
         """
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
@@ -263,7 +271,8 @@ class Reports(Listener):
             others = frozenset(one.node_id for one in replicas) - {view.node_id}
         defer_ms = self._defer_ms(reports) if may_defer else {}
         for report in reports:
-            # Rates must know that the next successes may be late.
+            # If the client may defer its next successes, pass at least 1 ms. The
+            # calculation of call rates must know that those successes may arrive late.
             deferred_ms = report.deferred_ms or int(report.service in defer_ms)
             if are_calm and self._add_calm(report, deferred_ms, reporter, add_traffic):
                 answers["accepted"] += 1
@@ -315,7 +324,10 @@ class Reports(Listener):
     def _add_calm(
         self, report: Report, deferred_ms: int, reporter: str, add: AddTraffic | None
     ) -> bool:
-        """Count successes by the fast path's cache. Return False if it cannot."""
+        """Count a report of only successes on the fast path.
+
+        Return False if the report needs the normal path.
+        """
         service, name, ok = report.service, report.instance, report.ok
         known = self._targets.get(service)
         target = (known and known.get(name)) or self._find_target(service, name)
@@ -338,7 +350,11 @@ class Reports(Listener):
         return True
 
     def _judged(self, report: Report, instance: Instance | None) -> Report:
-        """Leave out the waits that are no evidence."""
+        """Return the report without the long waits that say nothing about the service.
+
+        For example, a timeout within the policy's ``may_wait_ms`` counts as given up,
+        and not as a failure.
+        """
         service = self.service_of(report) or report.service
         if report.overdue or report.waiting or report.longest_ms:
             is_down, has_hung = self._is_down(service), report.hung or report.timeout
@@ -465,10 +481,11 @@ class Reports(Listener):
         self._context.observer.observe_report(_SUCCESS, len(waiting))
 
     def service_of(self, report: Report) -> str | None:
-        """Return the service of a report.
+        """Return the service that a report is about.
 
-        The result is empty if there is no such call. It is None if a replica of an
-        older version made the pick, because then only that replica knows the service.
+        The result is "" if the report's pick id is not valid. It is None if a replica
+        of an older version made the pick, because then only that replica knows the
+        service.
         """
         return self._leases.service_of(report.pick) if report.pick else report.service
 
@@ -535,7 +552,8 @@ class Reports(Listener):
             sample_ms = report.sample_ms
             if share < 1:
                 first = None  # The counts were scaled down; first tries are left out.
-        # Calls that wait at an unlisted instance keep an outage going, but begin none.
+        # Overdue calls at an instance that is no longer listed can prolong an outage,
+        # but cannot begin an outage.
         is_in_use = (
             report.waiting and named and (_is_listed(named) or self._is_down(service))
         )
@@ -603,11 +621,12 @@ class Reports(Listener):
         return "forwarded"
 
     def _matters(self, report: Report) -> bool:
-        """Return whether the replica that picked needs this report.
+        """Return whether the replica that made the pick needs this report.
 
-        It needs failures, and calls to instances whose breaker is half open or in the
-        state ``monitor``. Without the report, the pick's lease simply expires. This
-        replica knows the instance only if the report names it besides the pick's id.
+        That replica needs failures, and calls to instances whose breaker is half open
+        or in the state ``monitor``. Without the report, the pick's lease simply
+        expires. This replica knows the instance only if the report names it besides the
+        pick's id.
         """
         service = self.service_of(report) or report.service
         settings = self._gatherer.settings(service)
@@ -631,12 +650,15 @@ class Reports(Listener):
         key = key_of(instance.registration)
         if report.waiting and self._is_down(key[0]):
             # The callers are stuck, so no new calls will show which instances hang.
+            # Count the calls that are still waiting as failures again.
             report = replace(report, overdue=report.waiting)
         if report.are_old and _is_on_trial(instance.breaker):
             report = replace(report, ok=0, slow=0)
         counts = self._take(key, report, report.key_hash)
         if report.waiting and counts is NOTHING and _is_on_trial(instance.breaker):
-            counts = UNREPORTED  # The breaker must not close for lack of callers.
+            # A trial call is still waiting. Tell the breaker, which would otherwise
+            # close because it sees no trial calls.
+            counts = UNREPORTED
         self._gatherer.add(key, epoch_of(instance), reporter, counts)
         return "accepted"
 

@@ -1,4 +1,4 @@
-"""Why each instance of a service could be picked, or not: the answer to `explain=1`.
+"""Explains for each instance why it could or could not be picked (`explain=1`).
 
 The explanation uses the same pool as the pick, so the two agree.
 """

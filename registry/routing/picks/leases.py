@@ -161,7 +161,7 @@ class PickLeases:
         """Return the service that a pick's id names; "" if the id is not valid.
 
         Returns None if a replica of an older version made the pick, because then only
-        that replica knows the service. An id that names the wrong service does no harm,
+        that replica knows the service. A forged id with the wrong service does no harm,
         as no replica has a lease with that id.
         """
         issuer = self.issuer(pick)
@@ -173,7 +173,10 @@ class PickLeases:
         return service.replace(",", ".") or None
 
     def was_ended(self, pick: str) -> bool:
-        """Return whether this call was reported before, as far as remembered."""
+        """True if this call was already reported.
+
+        Only the latest ids are remembered.
+        """
         return pick in self._ended
 
     def end(self, pick: str) -> PickLease | None:
@@ -193,7 +196,7 @@ class PickLeases:
         return lease
 
     def expire(self, now_s: float) -> list[PickLease]:
-        """End the leases with an end in the past, and return them."""
+        """End the leases whose time is up, and return them."""
         expired = []
         while self._ends and self._ends[0][0] <= now_s:
             _, pick = heapq.heappop(self._ends)
@@ -207,7 +210,7 @@ class PickLeases:
         return expired
 
     def issuer(self, pick: str) -> str | None:
-        """Return the replica that picked; None if this is not the id of a pick."""
+        """Return the id of the replica that made a pick; None if the id is invalid."""
         node_id, _, rest = pick.rpartition(".")[0].rpartition(".")
         number = pick[pick.rfind(".") + 1 :]
         is_whole = bool(node_id and rest) and number.isascii() and number.isdigit()

@@ -1,4 +1,4 @@
-"""Carries requests for trial permits, and the permits, from replica to replica.
+"""Lets replicas ask each other for trial permits, and pass permits on.
 
 A permit allows one trial call to a half-open instance. Transfers travel through the log
 as items of ``Outcomes``, a command that changes no state and so needs no new schema. A

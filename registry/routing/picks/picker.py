@@ -1,4 +1,4 @@
-"""Picks an instance for a call: on any replica, from memory, without waiting. Hot path.
+"""Picks an instance for a call, on any replica and from memory. This is a hot path.
 
 The picker tries the call's destinations in order: the service, then its failover
 services (``selection.destinations``). At each destination it takes these steps:
@@ -175,7 +175,7 @@ class Picker:
         wanted: PickRequest,
         now_s: float,
     ) -> Choice:
-        """Choose from the fallback destinations, as the first gave no instance.
+        """Choose from the fallback destinations, as the first had no usable instance.
 
         Raises UnknownService or NoAvailableInstance if no fallback has an instance.
         """
@@ -301,7 +301,7 @@ class Picker:
         return policy if policy in POLICIES else ROUND_ROBIN
 
     def _addresses(self, name: str, instances: Collection[str]) -> frozenset[str]:
-        """Turn ids and addresses into addresses as ``address_of`` writes them."""
+        """Convert ids and addresses to the ``host:port`` form of ``address_of``."""
         addresses: set[str] = set()
         for text in instances:
             registration = self._catalog.registration(text)

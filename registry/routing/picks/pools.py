@@ -38,7 +38,7 @@ class Pools:
         max_pools: int = MAX_POOLS,
         max_candidates: int = MAX_CANDIDATES,
     ) -> None:
-        """``load(name, address)``: the calls to an instance that are in flight."""
+        """``load(name, address)`` returns an instance's number of calls in flight."""
         self._catalog = catalog
         self._slow_start = slow_start
         self._random = random
@@ -100,9 +100,9 @@ class Pools:
         """Drop the pools of a service.
 
         If the service still has instances, its load balancers are kept: new balancers
-        could begin with the same picks each time, which would be unfair. If they are
-        all round robin, they are dropped too, as round robin begins at a random
-        instance.
+        could begin with the same picks each time, which would be unfair. The exception
+        is round robin, which begins at a random instance: if all balancers use it, they
+        are dropped.
         """
         if (service := self._services.get(name)) is not None:
             service.clear()

@@ -1,7 +1,7 @@
-"""When each instance became available, as its slow start begins then.
+"""Records when each instance became available, which is when its slow start begins.
 
-The time is that of this replica's clock when it applied the change that made the
-instance available: it was registered, became healthy, or its breaker closed. Instances
+An instance becomes available when it registers, becomes healthy, or its breaker closes.
+The recorded time is when this replica applied that change, by its own clock. Instances
 from before the replica's start or from a snapshot get no slow start, as their time is
 not known.
 """
@@ -14,7 +14,7 @@ from registry.state.catalog.records import key_of
 
 # The longest slow start that a policy can set. Start times older than this are dropped.
 MAX_S = 3_600.0
-# Old times are dropped each time that this many new ones have been added.
+# Expired start times are dropped each time that this many new times have been added.
 CLEAN_EACH = 1_000
 
 

@@ -1,8 +1,9 @@
 """The trial calls to half-open instances that this replica may make.
 
-The transition to half open deals permits to the replicas. A permit stands for one call
-in flight, and is never copied. So invariant R3 holds: at most ``half_open_permits``
-trial calls are in flight in the whole cluster. A permit has these states:
+A breaker's transition to half open begins a *round* of trial calls, and deals permits
+to the replicas. A permit allows one call in flight, and is never copied. So invariant
+R3 holds: at most ``half_open_permits`` trial calls are in flight in the whole cluster.
+A permit has these states:
 
     dealt --> idle --a pick--> in flight --failed, or no report--> gone
               ^ | ^               |
@@ -12,18 +13,19 @@ trial calls are in flight in the whole cluster. A permit has these states:
 
 1. **An idle permit is used for the next pick that could go to the instance,** but only
    in the first half of ``half_open_timeout_ms`` after this replica applied the
-   transition; the call has the second half. Then the leader deals new permits.
-2. **A call that passed frees its permit,** so a single permit can close the breaker.
-   The instance answers, so the next call may also begin in the third quarter of the
-   round. Its lease ends with the round.
-3. **A replica with callers and no idle permit asks the others.** Those that have had no
-   caller for a quarter of the round give it theirs.
+   transition; the call must end in the second half. After that, the leader begins a new
+   round with new permits.
+2. **A call that passed frees its permit,** so a single permit can close the breaker. As
+   the instance is known to respond, the next call may begin as late as the third
+   quarter of the round. That call's lease ends with the round.
+3. **A replica with callers and no idle permit asks the other replicas.** A replica that
+   has had no caller for a quarter of the round hands over its permits.
 
 A replica that was stopped, was partitioned or has just started may apply a transition
 late. Its permits would then overlap with the next round, or were already used before
 its restart, so it takes no part in that round. A replica that has kept up with the log
-for ``LATE_S`` without a break cannot be later than ``LATE_S``, and the leader waits
-that much longer before it begins the next round.
+for ``LATE_S`` without a break lags by at most ``LATE_S``, and the leader waits that
+much longer before it begins the next round.
 """
 
 import math
@@ -84,7 +86,7 @@ class TrialPermits(Listener):
     """
 
     def __init__(self, context: ReplicaContext, steady_s: Callable[[], float]) -> None:
-        """``steady_s()``: how long this replica has kept up with the log."""
+        """``steady_s()`` returns for how long this replica has kept up with the log."""
         self._node_id = context.view().node_id
         self._catalog = context.catalog
         self._clock = context.clock
@@ -94,11 +96,11 @@ class TrialPermits(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Drop all permits, as they may be older than the catalog of a snapshot."""
+        """Drop all permits, as the restored snapshot may have made them outdated."""
         self._deals.clear()
 
     def __contains__(self, name: str) -> bool:
-        """Return whether this replica takes part in a trial round of the service."""
+        """True if this replica takes part in trial calls to the service right now."""
         return name in self._deals
 
     def find(
@@ -167,7 +169,8 @@ class TrialPermits(Listener):
         policy = self._catalog.policies.in_force(deal.key[0])
         needed = policy.breaker.half_open_successes
         if not counts.ok or deal.passed >= needed:
-            self._drop(deal.key)  # The leader can decide now.
+            # The trial has failed or passed, so the leader needs no more trial calls.
+            self._drop(deal.key)
             return
         deal.left, deal.asks_from_s = deal.left + 1, -math.inf
         took_s = self._clock.now_s() - lease.began_s

@@ -1,4 +1,4 @@
-"""From a Policy to its JSON document. Pure.
+"""Converts a Policy to its JSON document.
 
 This is the reverse of `rules`, which reads a policy from such a document.
 """

@@ -1,4 +1,4 @@
-"""Validators (``Kind``) for the lists and objects of a policy document. Pure.
+"""Validators (``Kind``) for the lists and objects of a policy document.
 
 Other request bodies are refused at their first mistake. These validators keep checking,
 so that an author can correct all mistakes at once. They add each mistake to a list,
@@ -78,10 +78,11 @@ def struct(
     *table: Field[Any],
     conflicts: Callable[[Any], Iterable[str]] = lambda made: (),
 ) -> Kind[object]:
-    """Return a validator for an object with fixed fields. A null field is absent.
+    """Return a validator for an object with fixed fields.
 
-    The defaults are those of the type ``made_as``. ``conflicts`` finds mistakes that
-    concern several fields, once each of them is valid.
+    A field that is null counts as absent, and absent fields get the defaults of the
+    type ``made_as``. ``conflicts`` finds mistakes that concern several fields, once
+    each of them is valid.
     """
     described = msgspec.structs.fields(made_as)
     required = [f.name for f in described if f.required]

@@ -153,7 +153,7 @@ class Policies:
         deadline_s: float,
         by: str = "",
     ) -> PolicyWritten:
-        """Return to the default policy. Raises PolicyChanged."""
+        """Reset a service to the default policy. Raises PolicyChanged."""
         return await self.put(
             name, None, expected=expected, deadline_s=deadline_s, by=by
         )

@@ -1,4 +1,4 @@
-"""From a policy document to a Policy, or to all mistakes in it. Pure.
+"""Converts a policy document to a Policy, or lists all the mistakes in it.
 
 Each object of the document has a table of its fields. A mistake is one sentence that
 starts with the path of the field. Unknown fields are mistakes, as a mistyped one would

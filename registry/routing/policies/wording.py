@@ -1,4 +1,4 @@
-"""Describes policies and their changes in English sentences. Pure."""
+"""Describes policies and their changes in English sentences."""
 
 from collections.abc import Iterator, Mapping
 

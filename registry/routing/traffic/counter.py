@@ -1,11 +1,13 @@
 """Counts the reported calls by version and by instance, and writes them to the log.
 
-A replica writes its counts once a round. Those of a version under release are written
-sooner, so that a bad one is rolled back sooner.
+A replica writes its counts once per *round* (ROUND_S). The version counts of a service
+with a running release are written more often, so that a bad canary is rolled back
+sooner.
 
-A round has a budget for versions and one for instances. Counts that do not fit, or that
-find no leader, wait and go on growing. The oldest are written first, and services with
-a release or several versions count as older than they are. So none starves.
+Each round has a byte budget for version counts, and another for instance counts. Counts
+that do not fit, or cannot be written because there is no leader, wait for a later round
+and keep growing. The oldest counts are written first, so no service waits forever.
+Services with a release or with several versions get a head start in that order.
 """
 
 import asyncio
@@ -48,32 +50,40 @@ from registry.support.names.addresses import host_port
 
 # How often the counts of a service with a running release are written.
 RELEASE_ROUND_S = 2.0
-# Every replica applies a command in one step, so commands are small.
+# The target size of one command. Commands are small, as each replica applies a command
+# without a pause.
 COMMAND_BYTES = 16 * 1024
-# The most that a replica writes in a round. Between rounds it writes single commands.
+# The most bytes of version counts, and of instance counts, that a replica writes in one
+# round. Between rounds, it writes one command at a time, for running releases.
 VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
-# How much older a service counts with a running release, and with several versions.
+# The oldest counts are written first. A service's counts get this head start if it has
+# a running release, or else if it has several versions.
 RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
-# Counts that have waited for longer are dropped.
+# Counts that have waited longer than this to be written are dropped.
 MAX_WAIT_S = 300.0
 # The most versions and instances of one service that a round writes.
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
-# With more versions, the latencies by key could make a command too large.
+# If a service has more versions than this, its latencies by routing key are left out,
+# as they could make a command too large.
 MAX_WITH_KEY_LATENCIES = 4
-# The services that are counted by key, and the same limit for a running release. Keys
-# make the counts ten times larger, so without a limit other services would starve.
+# Calls are counted by routing key for at most MAX_WITH_KEYS services. Services with a
+# running release are still admitted up to MAX_RELEASES_WITH_KEYS. Keys make the counts
+# ten times larger, so without a limit they would use up the other services' budget.
 MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
-# The waiting counts by key of one service take about so much memory.
+# The approximate memory of one service's unwritten counts by routing key.
 KEYS_BYTES = 40_000
 # A call is reported within about this time.
 REPORT_DELAY_MS = 5_000
-# The instances that have counts waiting. Running releases may have as many again.
+# The most instances with unwritten counts. Beyond that, the calls of further instances
+# are dropped. For services with a running release, the limit is twice as high.
 MAX_PENDING = 50_000
-# The waiting counts of a service, or of an instance, take about so much memory.
+# The approximate memory of the unwritten counts of one service or one instance.
 PENDING_BYTES = 700
-# The single successes that wait to be added. Further ones are added at once.
+# The most successes that ``add_success`` buffers. Further successes are counted at
+# once.
 MAX_SUCCESSES = 20_000
-# The instances in one ``InstanceCounts``, which take about a millisecond to encode.
+# The most instances in one ``InstanceCounts``. That many take about a millisecond to
+# encode.
 ROWS_AT_ONCE = 200
 
 _SUCCESS = (Tries(1),)
@@ -87,14 +97,16 @@ class _Pending[K](msgspec.Struct, gc=False):
 
     since_s: float
     counts: dict[K, VersionCounts]
-    # The step of the service's release at the first of these calls.
+    # The start time of the release step in which the first of these calls was counted;
+    # 0 if there was no release.
     step_ms: int = 0
     has_several_versions: bool = False
     # True if these counts did not fit into an earlier round.
     is_late: bool = False
-    # By version; None if the service has no versions to compare.
+    # The first tries of each version; None if the service has no versions to compare.
     first_tries: dict[str, VersionTries] | None = None
-    # For all calls together; see ``CallCounts``.
+    # The sum, over all calls, of the time for which their reports were deferred; see
+    # ``CallCounts``.
     deferred_ms: int = 0
 
     def calls(self) -> int:
@@ -108,11 +120,11 @@ class _Batch:
         self.versions: list[ServiceCounts] = []
         self.instances: list[InstanceCounts] = []
         self.size_bytes = self.version_calls = self.instance_calls = 0
-        # When its last item was taken.
+        # When the last item was added to this batch.
         self.at_ms = 0
 
     def add(self, item: ServiceCounts | InstanceCounts, calls: int, at_ms: int) -> int:
-        """Return the size of the item in bytes."""
+        """Add an item to the batch, and return the item's size in bytes."""
         if isinstance(item, ServiceCounts):
             self.versions.append(item)
             self.version_calls += calls
@@ -140,9 +152,11 @@ class CallCounter:
         self._instance_count = 0
         self._with_keys: set[ServiceName] = set()
         self._successes: list[tuple[Key, str, float, bool]] = []
-        # The next command. It stays until the log has taken it.
+        # The counts for the next command. They are kept until the command is in the
+        # log.
         self._batch = _Batch()
-        # When the last round began, and when the releases were last written.
+        # When the last round began, and when the counts of running releases were last
+        # written.
         self._round_s = self._releases_s = self._clock.now_s()
         self._dropped_of_versions = self._dropped_of_instances = 0
 
@@ -162,7 +176,11 @@ class CallCounter:
         return list(dict.fromkeys([*self._instances, *self._versions]))
 
     def forget(self, name: str) -> None:
-        """The versions of a running service stay, as every replica judges by them."""
+        """Drop a service's unwritten counts, to free memory.
+
+        The version counts stay while the service has instances, as every replica needs
+        them for its verdicts.
+        """
         name = ServiceName(name)
         if rows := self._instances.pop(name, None):
             self._instance_count -= len(rows.counts)
@@ -183,10 +201,11 @@ class CallCounter:
         given_up: int = 0,
         deferred_ms: int = 0,
     ) -> None:
-        """Count calls to an instance. ``sample_ms`` has the latencies of some.
+        """Count calls to an instance.
 
-        ``first`` has the first tries, also those that were rejected or given up, which
-        are not among ``calls``. None: the report has no such details.
+        ``sample_ms`` has the latencies of some of the calls. ``first`` has the first
+        tries, including rejected and given-up tries, which are not among ``calls``. It
+        is None if the report has no such details.
         """
         pending = self._versions.get(key[0])
         own = pending and pending.counts.get(version)
@@ -227,7 +246,9 @@ class CallCounter:
     def _add_first(
         self, total: VersionTries, key: Key, step_ms: int, first: Sequence[Tries]
     ) -> None:
-        # Only a version with a share must prove that it is good.
+        # Count by instance only if the policy has routes. These counts are needed only
+        # to prove a version good, which matters only if a route gives it a share of the
+        # calls.
         has_routes = self._catalog.policies.in_force(key[0]).routes
         group = group_of(key, step_ms) if has_routes else None
         shown = self._catalog.shown(key)
@@ -249,9 +270,10 @@ class CallCounter:
     def add_success(
         self, key: Key, version: str, latency_ms: float, has_status: bool = False
     ) -> None:
-        """Count one successful call before the next write; ``latency_ms`` 0: unknown.
+        """Buffer one successful call, to be counted before the next write.
 
-        Adding many calls together is cheaper, as the processor's caches are then warm.
+        ``latency_ms`` is 0 if it is unknown. Counting many calls together is cheaper,
+        as the CPU caches are then warm.
         """
         if len(self._successes) < MAX_SUCCESSES:
             self._successes.append((key, version, latency_ms, has_status))
@@ -289,7 +311,11 @@ class CallCounter:
         return has_routes or pending.first_tries is not None
 
     def _has_versions(self, name: ServiceName) -> bool:
-        """Decide once for a round, so that all versions are counted alike."""
+        """True if a service has routes, or instances of several versions.
+
+        ``_new_version`` asks only once per round, so that first tries are counted for
+        all versions or for none.
+        """
         if self._catalog.policies.in_force(name).routes:
             return True
         service = self._catalog.instances.service(name)
@@ -297,7 +323,10 @@ class CallCounter:
         return len({one.registration.version for one in instances}) > 1
 
     def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
-        """Return the counts of an instance. Beyond MAX_PENDING they are dropped."""
+        """Create and return the counts of an instance.
+
+        Beyond MAX_PENDING, the returned object is not stored, so its calls are lost.
+        """
         name, counts = key[0], VersionCounts(version)
         if self._instance_count >= MAX_PENDING * (1 + self._is_released(name)):
             self._dropped_of_instances += calls
@@ -325,7 +354,7 @@ class CallCounter:
                 await self.report()
 
     async def report(self) -> None:
-        """Write the counts of this round."""
+        """Write the counts that have been collected since the last round."""
         await self._add_successes()
         self._round_s = self._releases_s = self._clock.now_s()
         if not self._catalog.rules.version_traffic:
@@ -344,7 +373,7 @@ class CallCounter:
             await self._send()
 
     async def report_releases(self) -> None:
-        """Write the counts of the versions of the services with a running release."""
+        """Write the version counts of the services that have a running release."""
         await self._add_successes()
         self._releases_s = self._clock.now_s()
         releases = self._catalog.policies.history.releases
@@ -364,12 +393,13 @@ class CallCounter:
         take: Callable[[ServiceName], Iterator[_Item]],
         left_bytes: int,
     ) -> AsyncIterator[None]:
-        """Move counts into the open command, and yield whenever that is full."""
+        """Move waiting counts into ``_batch``, and yield each time that it is full."""
         ranked: list[tuple[float, ServiceName]] = []
         async for part in self._lane.slices(list(waiting.items())):
             ranked += [(self._rank_s(name, pending), name) for name, pending in part]
         async for _, name in self._lane.paced(sorted(ranked, key=itemgetter(0))):
-            if name not in waiting:  # The memory budget has evicted it.
+            # The memory budget has evicted the service meanwhile.
+            if name not in waiting:
                 continue
             if left_bytes <= 0:
                 waiting[name].is_late = True
@@ -389,7 +419,11 @@ class CallCounter:
         return sum(self._batch.add(item, calls, at_ms) for item, calls in items)
 
     async def _send(self) -> bool:
-        """Propose the open command. False: it is kept, as there is no leader."""
+        """Propose ``_batch`` as a command.
+
+        Return False, and keep the batch, if there is no leader or the command did not
+        reach the log.
+        """
         batch = self._batch
         if not self._context.proposals.has_leader():
             return False
@@ -404,14 +438,20 @@ class CallCounter:
             await self._context.propose(command)
         except NotReplicated:
             return False
-        except RegistryError:  # The log may have taken it, and no call may count twice.
+        # The command may be in the log. Do not send it again, as no call may count
+        # twice.
+        except RegistryError:
             self._dropped_of_versions += batch.version_calls
             self._dropped_of_instances += batch.instance_calls
         self._batch = _Batch()
         return True
 
     def _take_versions(self, name: ServiceName) -> Iterator[_Item]:
-        """Keep the canary, and the versions with the most calls."""
+        """Remove a service's waiting version counts, and yield them as a log item.
+
+        If there are too many versions, keep the canary and the versions with the most
+        calls.
+        """
         pending = self._versions.pop(name)
         self._with_keys.discard(name)
         kept = list(pending.counts.values())
@@ -427,7 +467,8 @@ class CallCounter:
             )
         calls = sum([one.calls for one in kept])
         self._dropped_of_versions += all_calls - calls
-        for one in kept:  # Whole numbers take a fraction of the bytes.
+        # Round the counts, as integers take far fewer bytes than floats.
+        for one in kept:
             one.latencies = in_whole_calls(one.latencies)
             one.squares = round(one.squares)
         tries = pending.first_tries
@@ -443,7 +484,11 @@ class CallCounter:
             yield item, calls
 
     def _take_instances(self, name: ServiceName) -> Iterator[_Item]:
-        """Keep the instances with the most errors, and then with the most calls."""
+        """Remove a service's waiting instance counts, and yield them as log items.
+
+        If there are too many instances, keep those with the most errors, and then those
+        with the most calls.
+        """
         pending = self._instances.pop(name)
         self._instance_count -= len(pending.counts)
         kept = list(pending.counts.items())
@@ -470,6 +515,6 @@ class CallCounter:
         return self._clock.now_s() - pending.since_s > MAX_WAIT_S
 
     def _times_ms[K](self, pending: _Pending[K]) -> tuple[int, int]:
-        """Return the fields ``span_ms`` and ``late_ms``."""
+        """Return how long the counts were collected, and how late they are written."""
         span_ms = max(1, int((self._clock.now_s() - pending.since_s) * 1000))
         return span_ms, max(0, span_ms - int(ROUND_S * 1000)) * pending.is_late

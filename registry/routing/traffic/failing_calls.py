@@ -1,23 +1,25 @@
-"""Finds the services whose calls nearly all fail, through no fault of a caller. Pure.
+"""Finds the services whose calls nearly all fail, through no fault of a caller.
 
-A *streak* begins with a round in which a caller's calls fail, and lasts while those of
-any caller do. It becomes an outage when all of this holds:
+The input is *rounds*: the calls of one caller that one replica has counted in about ten
+seconds. A *streak* begins with a round in which a caller's calls fail, and lasts while
+the calls of any caller keep failing. A streak becomes an outage when all of this holds:
 
 1. Most calls have failed for a minute, with more than a few errors. The calls after
-   that minute fail, too, so a burst cannot outweigh a few later calls that work.
-2. Nearly all calls fail, and so do those of the average caller. So a busy caller that
-   is broken cannot outweigh a quiet one that works.
-3. A second caller has errors, too. Otherwise the service must answer with 5xx or
-   hang, and no other caller may have worked lately.
+   that minute also fail, so a burst of errors cannot outweigh a few later successes.
+2. Nearly all calls fail, both in total and for the average caller. So a busy caller
+   that is broken cannot outweigh a quiet caller that works.
+3. A second caller also has errors. If only one caller has errors, the service must
+   respond with 5xx or hang, and no other caller may have had successes lately.
 
-Hung and overdue calls may be hedged calls, or long polls. So they keep a streak going,
-but cause an outage only if they have taken the place of the successes. Other calls that
-were given up are left out, so they neither cause an outage nor hide one.
+Hung and overdue calls may just be hedged calls or long polls. So they keep a streak
+going, but cause an outage only if they have replaced the usual successes. Other calls
+that the caller gave up on are ignored: they neither cause an outage nor hide it.
 
 The outage ends only when clearly fewer calls fail, so that it does not flap.
 
-Callers without a timeout soon have no worker left, and then make no more calls. So a
-service is also down if several overdue calls still wait, and none succeeds meanwhile.
+If a service hangs, callers without a timeout soon run out of workers, and then make no
+more calls. So a service is also down if several overdue calls are still waiting, and no
+call succeeds meanwhile.
 
 All inputs come from the log, so replicas agree, except for a minute after a restart.
 """
@@ -39,41 +41,49 @@ from registry.support.bounded_map import BoundedMap
 # The shares of failed calls at which an outage begins, and below which it ends.
 BEGIN_SHARE, END_SHARE = 0.9, 0.7
 MIN_DURATION_MS, MIN_ERRORS = 60_000, 10
-# The errors of all callers but the worst, and the share that is the service's fault.
+# An outage needs one of two things: MIN_OTHER_ERRORS errors from callers other than the
+# worst caller, or MIN_FAULT_SHARE of the errors being clearly the service's fault (5xx
+# responses, hangs and timeouts).
 MIN_OTHER_ERRORS, MIN_FAULT_SHARE = 3, 0.25
 # A call reaches the log within this time, through its client and any replica.
 LAG_MS = 20_000
-# A caller is judged by about so many of its last calls.
+# A caller is judged by about this many of its latest calls.
 SAMPLE_CALLS = 50
-# A caller that works may call seldom, so it is remembered for this time.
+# If a caller's calls have worked within this time, the errors of a single other caller
+# are no outage. The time is long, as the working caller may call rarely.
 WORKED_WITHIN_MS = 900_000
-# A streak ends after this time without a reported call.
+# A streak of failures ends after this time without any reported call.
 SILENCE_MS = 180_000
 JUDGE_EACH_MS = 5_000
-# Hung calls have taken the place of the successes if these have fallen to this share of
-# the usual ones, and the hung calls have grown by this factor.
+# Hung calls count as having replaced the successes if the successes have fallen to
+# FALLEN_SHARE of their usual rate, and the hung calls have grown by GROWN_FACTOR.
 FALLEN_SHARE, GROWN_FACTOR = 0.25, 2
-# Overdue calls are stuck after this time without a success. So many are an outage.
+# Overdue calls count as stuck once no call has succeeded for STUCK_MS. MIN_STUCK stuck
+# calls are an outage.
 STUCK_MS, MIN_STUCK = 120_000, 3
 
-# The recent rounds of one caller, oldest first, each with the time of its end.
+# The recent batches of counts (rounds) of one caller, oldest first, each with its end
+# time.
 Rounds = Sequence[tuple[int, CallCounts]]
 
 
 class _Streak(Struct, gc=False):
-    # When its first round ended.
+    # When the first batch of failing calls in this streak was written.
     first_ms: int
     judged_ms: int
-    # Since when most calls fail. One caller may have been broken long before that.
+    # Since when most calls of all callers have failed. A single caller may have been
+    # failing long before that.
     failing_ms: int
     # When a call last succeeded, or the streak began.
     passed_ms: int
-    # The calls that failed or hung, and those that failed.
+    # ``bad`` counts the calls that failed or hung, and ``errors`` only those that
+    # failed.
     bad: int = 0
     errors: int = 0
-    # When the calls of some caller last worked during this streak; 0: never.
+    # The last time in this streak when some caller's calls worked; 0 if that never
+    # happened.
     worked_ms: int = 0
-    # When the outage began; 0: there is none.
+    # When the outage began; 0 if the streak is not an outage.
     outage_ms: int = 0
 
 
@@ -81,15 +91,19 @@ class _Wait(Struct, gc=False):
     """The overdue calls of a service since its last success."""
 
     since_ms: int
-    # When a call last became overdue, and when one last still waited.
+    # When a call last became overdue, and when a call was last reported as still
+    # waiting.
     overdue_ms: int
     waited_ms: int
-    # The time that they have waited together.
+    # The sum of the times that the overdue calls have waited.
     total_ms: float = 0.0
 
 
 class FailingCalls:
-    """The streaks by service, in the order in which they were last judged."""
+    """Tracks each service's streak of failing calls, and its overdue calls.
+
+    ``streaks`` is ordered by the time at which each streak was last judged.
+    """
 
     def __init__(self) -> None:
         self.streaks: OrderedDict[str, _Streak] = OrderedDict()
@@ -104,9 +118,9 @@ class FailingCalls:
         return self.waits[service].since_ms if is_stuck else 0
 
     def stuck(self, service: str, now_ms: int, least_ms: int = STUCK_MS) -> int:
-        """Return how many overdue calls wait, on average since the last success.
+        """Return the mean number of waiting overdue calls since the last success.
 
-        It is 0 until they have been overdue for ``least_ms``.
+        The result is 0 until the calls have been overdue for ``least_ms``.
         """
         wait = self.waits.get(service)
         if wait is None or _is_over(wait, now_ms):
@@ -115,13 +129,17 @@ class FailingCalls:
         return round(wait.total_ms / span_ms) if span_ms >= least_ms else 0
 
     def follow_waits(self, at_ms: int, counts: CallCounts, *, has_worked: bool) -> None:
-        """Take one caller's round. ``has_worked``: any success of the service is known.
+        """Update a service's overdue calls from one batch of a caller's counts.
 
-        A call that waits on a dead connection shows nothing once others have succeeded.
+        ``has_worked`` is True if any successful call of the service is known. Once
+        other calls succeed, an old call that still waits is ignored, as it may only be
+        stuck on a dead connection.
         """
         service = counts.key[0]
         if wait := self.waits.get(service):
-            # The report of an earlier success may come after that of an overdue call.
+            # A success restarts the wait, but ends it only after LAG_MS. The success
+            # may have happened before the call became overdue, and have been reported
+            # later.
             if has_passed := counts.calls > counts.errors + counts.given_up:
                 wait.since_ms, wait.total_ms = at_ms, 0.0
             if _is_over(wait, at_ms) or (
@@ -156,7 +174,10 @@ class FailingCalls:
         callers: Iterable[Rounds],
         usual: Usual | None,
     ) -> None:
-        """Take one caller's round. ``callers`` has all rounds of the same service."""
+        """Update a service's streak from one batch of a caller's counts.
+
+        ``callers`` has the recent counts of all callers of the service.
+        """
         service = counts.key[0]
         if not _telling(counts):
             return
@@ -184,7 +205,7 @@ def _is_over(wait: _Wait, now_ms: int) -> bool:
 def _judge(
     streak: _Streak, callers: list[Rounds], at_ms: int, usual: Usual | None
 ) -> bool:
-    """Begin or end the outage. Return False if the streak is over."""
+    """Decide whether a streak is an outage now. Return False if the streak is over."""
     samples, late_shares = [], []
     for rounds in callers:
         if (sample := _sample(rounds, streak.first_ms)).calls:
@@ -202,7 +223,8 @@ def _judge(
         streak.failing_ms = at_ms
     hangs = at_ms - streak.passed_ms >= MIN_DURATION_MS
     if hangs and any(one.hung or one.timeouts for one in samples):
-        # A caller that waits forever reports no more, and seemed to work until now.
+        # A caller that waits forever sends no more reports, so it has looked healthy
+        # until now. Date the failures from the last success instead.
         streak.failing_ms = min(streak.failing_ms, streak.passed_ms)
     if not (hangs := hangs or _have_replaced_successes(callers, at_ms, usual)):
         samples = [replace(one, hung=0, timeouts=0) for one in samples]
@@ -225,7 +247,7 @@ def _judge(
 def _have_replaced_successes(
     callers: list[Rounds], at_ms: int, usual: Usual | None
 ) -> bool:
-    """Compare the last minute's hung calls and successes with the usual ones."""
+    """True if, in the last minute, hung calls have replaced the usual successes."""
     if usual is None:
         return False
     last = [c for rounds in callers for at, c in rounds if at_ms - at < MIN_DURATION_MS]
@@ -235,7 +257,10 @@ def _have_replaced_successes(
 
 
 def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
-    """Sum up the last calls of a caller, with a round of each replica."""
+    """Sum up a caller's latest calls since ``first_ms``.
+
+    The sum covers at least LAG_MS, so that it includes the counts of every replica.
+    """
     last_ms, last = rounds[-1]
     sample = CallCounts(last.key)
     for at_ms, counts in reversed(rounds):
@@ -251,7 +276,7 @@ def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
 
 
 def _common_share(samples: list[CallCounts]) -> float:
-    """Return the share of bad calls in total or by caller, whichever is smaller."""
+    """Return the overall share of bad calls, or the callers' mean share if lower."""
     if not (samples := list(filter(_telling, samples))):
         return 0.0
     total = sum(map(_bad, samples)) / sum(map(_telling, samples))
@@ -259,7 +284,11 @@ def _common_share(samples: list[CallCounts]) -> float:
 
 
 def hanging(counts: CallCounts) -> int:
-    """Count the hung and overdue calls. One that is both, or times out, counts once."""
+    """Count the calls that hung or are overdue.
+
+    A call that is both counts once. An overdue call that has timed out is left out, as
+    it already counts as an error.
+    """
     return max(counts.hung, counts.overdue - counts.timeouts)
 
 

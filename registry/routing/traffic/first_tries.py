@@ -1,8 +1,9 @@
-"""The first tries of calls, by which versions are compared. Pure.
+"""Counts the first tries of calls, by which versions are compared.
 
 Retries are left out: a request that fails everywhere would count against the version
-that gets its retry. Keys and instances are hashed into a few groups. That bounds the
-counts, and still shows if a few of them have most of the bad calls.
+that gets its retry. Routing keys and instances are hashed into a few groups. That
+limits the size of the counts, and still shows if a few keys or instances have most of
+the bad calls.
 """
 
 from collections.abc import Sequence
@@ -13,28 +14,34 @@ from registry.routing.traffic.latencies import add_sample
 from registry.selection.results import GROUPS
 from registry.state.catalog.commands import Key, TryCounts, VersionTries
 
-# For so long a new version, or a new instance, is not blamed for being slow.
+# A new version or a new instance is not blamed for being slow during this warm-up time.
 WARM_UP_MS = 30_000
-# A prime. CRC is linear, so its low bits would keep the same pairs together.
+# A prime modulus that mixes the bits of a CRC. CRC is linear, so with its low bits
+# alone, the same instances would share a group in every step of a release.
 _MIX = 65_521
 
 
 class Tries(NamedTuple):
-    """Some first tries at one instance. No call is in two of the three bad kinds."""
+    """The counts of some first tries at one instance.
+
+    A call counts in at most one of ``errors``, ``given_up`` and ``client_errors``.
+    """
 
     calls: int
     errors: int = 0
     given_up: int = 0
     client_errors: int = 0
     key_hash: int | None = None
-    # The latencies of some of these calls. They are needed only with a key.
+    # The latencies of some of these calls. They are needed only for calls with a
+    # routing key.
     sample_ms: Sequence[float] = ()
-    # False if the report does not tell 4xx answers from successes.
+    # False if the report has no status codes, so that 4xx responses look like
+    # successes.
     has_status: bool = True
 
 
 def group_of(key: Key, step_ms: int) -> int:
-    """Return the group of an instance. Each step of a release has other groups."""
+    """Hash an instance into a group. The groups change with each step of a release."""
     return crc32(f"{step_ms} {key[1]} {key[2]}".encode()) % _MIX % GROUPS
 
 
@@ -47,7 +54,7 @@ def add_kinds(total: TryCounts, more: Tries | TryCounts) -> None:
 
 
 def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> None:
-    """Add first tries to those of their version."""
+    """Add first tries to a version's totals, and to their group of instances."""
     add_kinds(own.total, tries)
     if not tries.has_status:
         own.without_status += tries.calls - tries.errors - tries.given_up
@@ -56,7 +63,7 @@ def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> No
 
 
 def add_key(own: VersionTries, tries: Tries, key_hash: int) -> None:
-    """Add first tries to the group of their key."""
+    """Add first tries to the group that their routing key is hashed into."""
     group = own.by_key.setdefault(key_hash % GROUPS, TryCounts())
     add_kinds(group, tries)
     add_sample(group.latencies, tries.calls, tries.sample_ms)

@@ -1,7 +1,8 @@
-"""The format of ``InstanceCounts.rows``. Pure.
+"""Encodes and decodes ``InstanceCounts.rows``, the call counts of each instance.
 
-It is MessagePack, compressed by zlib if it is long. Columns compress well, and a reader
-decodes the latencies only of the instances that it shows.
+The format is MessagePack, compressed with zlib if it is long. The counts are stored in
+columns, which compress well. The latencies are encoded separately, so that a reader
+decodes only those of the instances that it shows.
 """
 
 import zlib
@@ -13,12 +14,12 @@ from registry.routing.traffic.latencies import Latencies, in_whole_calls
 from registry.state.catalog.commands import VersionCounts
 
 COMPRESSED_FROM_BYTES = 512
-# The first byte of zlib's format. It is not that of an array in MessagePack.
+# The first byte of zlib data. A MessagePack array never begins with this byte.
 _ZLIB = b"\x78"
 
 
 class Addresses(msgspec.Struct, gc=False, array_like=True):
-    """Some instances of one version."""
+    """The addresses of some instances of one version."""
 
     version: str
     addresses: list[str]
@@ -29,9 +30,10 @@ class InstanceRows(Addresses, gc=False, array_like=True):
 
     calls: list[int]
     errors: list[int]
-    # See ``latencies_in``.
+    # Each instance's latency histogram, still encoded. ``latencies_in`` decodes it.
     latencies: list[msgspec.Raw]
-    # Further calls. It is empty if there are none.
+    # The calls that the caller gave up on, which are not in ``calls``. The list is
+    # empty if all its numbers would be 0.
     given_up: list[int] = []
 
 

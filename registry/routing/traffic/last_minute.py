@@ -1,8 +1,9 @@
 """The calls of each version and instance in the last minute, from all replicas.
 
-Few of them are ever asked for, so they are kept encoded. Counts that were written late
-are moved forward by that time: the next ones may be as late, and until those arrive the
-rate must not fall.
+A *round* is one batch of counts that a replica has written for a service. Few rounds
+are ever read, so they are kept encoded. If a round was written late, its time is moved
+forward by that delay. The next round may be just as late, and the rate must not fall
+before it arrives.
 """
 
 from collections import defaultdict
@@ -39,7 +40,8 @@ from registry.wire.traffic import InstanceTraffic
 
 _NO_KEY = ("", "", "")
 _TIME_BYTES = 8
-# A round takes about so much memory beside its bytes.
+# The approximate memory of one stored batch of counts, in addition to its encoded
+# bytes.
 _ROUND_BYTES = 150
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -48,14 +50,14 @@ _instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
 
 
 class CalledInstances(NamedTuple):
-    """Some instances with calls, and the number of the others."""
+    """The traffic of some instances, and the number of instances that were left out."""
 
     shown: list[InstanceTraffic]
     left_out: int
 
 
 class _Rounds:
-    """By service: the time of each round, followed by its encoded counts."""
+    """Stores each service's batches of counts, as a timestamp plus encoded bytes."""
 
     def __init__(self) -> None:
         self.entries: dict[str, list[bytes]] = {}
@@ -94,9 +96,14 @@ def _memory_of(rounds: list[bytes]) -> int:
 
 
 class LastMinute(Listener):
-    """The recent rounds. The budget of each replica's round bounds its size."""
+    """Keeps the counts that the replicas have written in about the last minute.
 
-    # If evicted, a running service would seem to have had no calls.
+    Its size is bounded, as each replica may write only a limited number of bytes per
+    round.
+    """
+
+    # The memory budget may evict only services without instances. A running service
+    # would seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -105,7 +112,7 @@ class LastMinute(Listener):
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def restored(self) -> None:
-        """Counts may have been skipped, so the rates begin again."""
+        """Discard all counts, as a gap from a snapshot would falsify the rates."""
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def versions_counted(self, command: NoteVersions) -> None:
@@ -129,7 +136,7 @@ class LastMinute(Listener):
         self._instances.keep(name, [])
 
     async def forget_old(self) -> None:
-        """Free the rounds that no longer count."""
+        """Free the counts that are too old to be used."""
         for rounds in (self._versions, self._instances):
             async for names in self._pacer.lane("callers").slices(list(rounds.entries)):
                 rounds.forget(names, self._since_ms())
@@ -142,7 +149,7 @@ class LastMinute(Listener):
         return bool(self._versions.since(service, self._since_ms()))
 
     def of_versions(self, service: str) -> dict[str, list[Counted]]:
-        """Return the rounds of each version."""
+        """Return each version's recent batches of counts."""
         found = defaultdict(list)
         for at_ms, encoded in self._versions.since(service, self._since_ms()):
             item = _versions_in(encoded)
@@ -155,11 +162,16 @@ class LastMinute(Listener):
         return dict(found)
 
     async def of_instances(self, service: str, limit: int) -> CalledInstances:
-        """Return the instances with most failed or given-up calls, then by address."""
+        """Return the traffic of up to ``limit`` instances.
+
+        Those with the most failed or given-up calls come first. Ties are sorted by
+        address.
+        """
         if not limit:
             return CalledInstances([], await self._count_instances(service))
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
-        # The key of each table is the version. ``errors`` is then by address.
+        # All three dicts are keyed by version. Each value of ``errors`` maps an address
+        # to its number of failed or given-up calls.
         parts: dict[str, list[InstanceRows]] = defaultdict(list)
         rounds: dict[str, list[Counted]] = defaultdict(list)
         errors: dict[str, dict[str, int]] = defaultdict(dict)
@@ -176,7 +188,8 @@ class LastMinute(Listener):
                 failed[address] = failed.get(address, 0) + count + given_up
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
         sums = {(a, v): _Sum(_NO_KEY) for _, a, v in sorted(ranked)[:limit]}
-        # The window is that of the version, as an instance may be called seldom.
+        # Calculate each instance's rate over the time window of its whole version, as a
+        # single instance may be called rarely.
         weighted = (
             each
             for version, found in rounds.items()
@@ -214,7 +227,8 @@ def _add_rows(
 
 
 def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
-    # Its first calls may all be newer than the window.
+    # The rate is 0 if all the instance's calls are newer than the rate's time window.
+    # Estimate it from the count then.
     rate = own.per_second or 1000 * own.calls / WINDOW_MS
     traffic = traffic_of(rate, own)
     return InstanceTraffic(

@@ -1,4 +1,4 @@
-"""Latencies as a histogram with buckets that grow by a factor. Pure."""
+"""Histograms of latencies, with buckets that grow exponentially."""
 
 from bisect import bisect
 from collections.abc import Sequence
@@ -6,7 +6,8 @@ from functools import lru_cache, partial
 from itertools import accumulate
 from math import log
 
-# Each bucket of latency is this factor above the one before: 10 % off at most.
+# Each bucket's latency is this factor above that of the previous bucket. So a latency
+# is off by at most 10 %.
 BUCKET_FACTOR = 1.2
 MIN_LATENCY_MS, MAX_LATENCY_MS = 0.1, 3_600_000.0
 
@@ -27,19 +28,20 @@ def bucket_of(latency_ms: float) -> int:
 BUCKETS = range(bucket_of(MIN_LATENCY_MS), bucket_of(MAX_LATENCY_MS) + 1)
 
 
-# The latencies between the buckets, and the buckets in the same order.
+# The boundaries between the buckets, for a binary search from a latency to its bucket.
 _BOUNDS_MS = [BUCKET_FACTOR ** (bucket + 0.5) for bucket in BUCKETS[:-1]]
 _place_of, _bucket_at = partial(bisect, _BOUNDS_MS), list(BUCKETS).__getitem__
 
 
-@lru_cache(1)  # A report's sample is added to several histograms in a row.
+# Cached, as a report's latencies are added to several histograms in a row.
+@lru_cache(1)
 def buckets_of(sample_ms: tuple[float, ...]) -> tuple[int, ...]:
     """Return ``bucket_of`` for each latency, several times faster."""
     return tuple(map(_bucket_at, map(_place_of, sample_ms)))
 
 
 def add_sample(latencies: Latencies, calls: int, sample_ms: Sequence[float]) -> None:
-    """Add calls, of which ``sample_ms`` has the latencies of some."""
+    """Add calls to a histogram. ``sample_ms`` has the latencies of some of them."""
     weight = calls / (len(sample_ms) or 1)
     for bucket in buckets_of(tuple(sample_ms)):
         latencies[bucket] = latencies.get(bucket, 0.0) + weight
@@ -52,7 +54,7 @@ def add_latencies(total: Latencies, latencies: Latencies) -> None:
 
 
 def in_whole_calls(latencies: Latencies) -> Latencies:
-    """Round each bucket, and carry the rest into the next, so that the sum stays."""
+    """Round each bucket to whole calls, carrying remainders over to keep the sum."""
     whole: Latencies = {}
     rest = 0.0
     for bucket in sorted(latencies):
@@ -72,5 +74,5 @@ def percentile_ms(latencies: Latencies, share: float) -> float | None:
 
 
 def short(value: float) -> float:
-    """Round to three digits."""
+    """Round to three significant digits."""
     return float(f"{value:.3g}")

@@ -1,8 +1,11 @@
 """Rate, errors and latency of the calls that clients report, for the whole cluster.
 
-Each replica writes its counts into the log once a round, and keeps those of all
-replicas for a minute. Nothing is stored, and counts that miss the log are lost. So are
-those of a replica whose wall clock is more than a minute off.
+Each replica writes its counts to the log once per *round* (ROUND_S), and keeps the
+counts of all replicas in memory for a minute. The catalog stores none of them. Counts
+are lost if they do not reach the log, or if their replica's wall clock is more than a
+minute off.
+
+A *dependency* is one caller of one service.
 """
 
 import asyncio
@@ -40,20 +43,25 @@ from registry.state.catalog.outages.outage_kinds import ServiceState
 from registry.wire.traffic import Traffic
 
 WINDOW_MS = 60_000
-# The counts of all replicas have arrived after this time.
+# Within this time of a call's report, its counts have arrived from whichever replica
+# got the report.
 COMPLETE_MS = int(ROUND_S * 1000) + 1_000
 DEFER_MS = int(DEFER_S * 1000)
-# The total time of a round's pauses. It must fit into the extra second above.
+# The total time that writing one round of counts may sleep. It must fit into the extra
+# second in COMPLETE_MS.
 RESTS_S = 0.5
-# The most commands that a replica writes in a round, and the most that it remembers.
-# That is a minute of the most members and read replicas.
+# The most commands that a replica writes in one round, and the most commands from all
+# replicas that it keeps. MAX_KEPT holds a minute of commands from the largest possible
+# cluster, including read replicas.
 MAX_COMMANDS, MAX_KEPT = 4, 1_100
-# A service, and the counts of one caller in one round, take about so much memory.
+# The approximate memory of one service, and of one caller's counts from one round.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
-# A call that takes this long can make its caller's caller give up.
+# A call counts as slow from this latency on. It may then make a caller further up the
+# chain give up.
 SLOW_MS = 1_000
 _SLOW_BUCKET = bucket_of(SLOW_MS)
-# A dependency works if so many of its calls did, and at most this share failed.
+# A caller's calls to a service count as working if there are at least
+# MIN_WORKING_CALLS, and at most WORKING_SHARE of them are bad.
 MIN_WORKING_CALLS, WORKING_SHARE = 10, 0.05
 
 
@@ -67,7 +75,7 @@ class Calls(NamedTuple):
     timeouts: int = 0
     # How many of ``hung`` have waited for minutes, while no call has succeeded.
     stuck: int = 0
-    # See ``Traffic.commonest_error``.
+    # The most common kind of error; see ``Traffic.commonest_error``.
     commonest: str = ""
 
     @property
@@ -82,36 +90,38 @@ class Calls(NamedTuple):
 
 
 class BadCalls(NamedTuple):
-    """The calls of a dependency since the onset of its trouble, for up to a minute."""
+    """One caller's last minute of calls to a service, since they began to go bad."""
 
-    # 0 if the onset is older than what this replica has heard.
+    # When the calls began to go bad; 0 if that was before this replica's records begin.
     since_ms: int
     total: int
     bad: float
-    # The bad calls were only slow; or most of them got no response in time; or 5xx.
+    # ``are_slow``: the bad calls succeeded, but were slow. ``hang``: most of them got
+    # no response in time. ``are_answered``: most of them got a 5xx response.
     are_slow: bool = False
     hang: bool = False
     are_answered: bool = False
-    # Most bad calls took long, in whatever way they ended.
+    # True if most of the bad calls took long, however they ended.
     wait: bool = True
 
     @property
     def share(self) -> float:
-        """The share of the bad calls."""
+        """The share of the calls that are bad."""
         return min(1.0, self.bad / self.total)
 
 
 class Counted(NamedTuple):
-    """The calls of one round of one replica, and the time at which it ended."""
+    """One batch of counts from one replica, and the time at which it was written."""
 
     at_ms: int
     counts: CallCounts
 
 
 class TrafficMeter(Listener):
-    """Counts the calls of each caller, and sums up the counts of all replicas."""
+    """Counts each caller's calls, and sums up the counts from all replicas."""
 
-    # Alerts need the calls of failing services.
+    # The memory budget may not evict services whose calls fail, as alerts need their
+    # counts.
     evictable_up_to = Worth.RUNNING
 
     def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
@@ -121,17 +131,20 @@ class TrafficMeter(Listener):
         self._lane = context.pacer.lane("callers")
         self._pending: dict[tuple[str, Client], CallCounts] = {}
         self._since_s = self._clock.now_s()
-        # The counts that did not fit into the last round, oldest first.
+        # The counts that wait to be written, oldest first. They include those that did
+        # not fit into the last round.
         self._unsent: dict[tuple[DependencyKey, int], CallCounts] = {}
-        # The time of each command, and the lists in ``_heard`` to which it has added.
+        # For each kept command: its time, and the lists in ``_heard`` that hold its
+        # counts.
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
-        # The errors and hung calls in ``_heard``, by service. No entry is 0.
+        # Maps a service to its number of errors and hung calls in ``_heard``. Services
+        # with none have no entry.
         self._errors: dict[str, int] = {}
         self.failing, self.usual = FailingCalls(), UsualCalls()
         self._failed, self._slow = Onsets(), Onsets()
-        # Rounds up to this time may have been missed.
+        # This replica may have missed counts that were written up to this time.
         self._missed_ms = 0
         context.listen(self)
 
@@ -153,7 +166,10 @@ class TrafficMeter(Listener):
         results: Mapping[str, int] | None = None,
         deferred_ms: int = 0,
     ) -> None:
-        """Count calls as in ``CallCounts``. ``latencies_ms`` is a sample of them."""
+        """Count a client's calls to a service. The arguments are as in ``CallCounts``.
+
+        ``latencies_ms`` has the latencies of some of the calls.
+        """
         if (counts := self._pending.get((service, client))) is None:
             is_full = len(self._pending) >= MAX_DEPENDENCIES
             if is_full or not (calls or overdue or waiting):
@@ -165,7 +181,8 @@ class TrafficMeter(Listener):
         counts.given_up += given_up
         counts.hung += hung
         counts.timeouts += timeouts
-        counts.deferred_ms += calls * deferred_ms  # A sum until it is written.
+        # This is a sum over the calls, and becomes their mean when it is written.
+        counts.deferred_ms += calls * deferred_ms
         if results or overdue or waiting or longest_ms:
             _add_details(counts, overdue, waiting, longest_ms, results or {})
         add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
@@ -177,7 +194,7 @@ class TrafficMeter(Listener):
             await self.report()
 
     async def report(self) -> None:
-        """Write the counts of this round."""
+        """Write the counts that have been collected since the last round."""
         context, now_s = self._context, self._clock.now_s()
         pending, self._pending = self._pending, {}
         span_ms, self._since_s = max(1, int((now_s - self._since_s) * 1000)), now_s
@@ -189,11 +206,15 @@ class TrafficMeter(Listener):
         has_sources = context.catalog.rules.overdue_calls
         async for part in spreader.steps(list(pending)):
             for service, client in part:
-                counts = pending.pop((service, client))  # Freeing them takes time, too.
+                # Free the entries one by one, as freeing them all at once would block
+                # the event loop.
+                counts = pending.pop((service, client))
                 if context.catalog.state_of(service) is ServiceState.UNKNOWN:
                     continue
                 key = naming.key(service, client, is_direct=True)
-                # One address apart from the rest shows if only one caller is broken.
+                # Callers that share a token count as one caller. Count the first
+                # address separately from the rest, which reveals if only one of those
+                # callers is broken.
                 source = 0
                 if has_sources and key[1] == TOKEN and key not in tokens:
                     tokens.add(key)
@@ -223,7 +244,7 @@ class TrafficMeter(Listener):
         return tuple([self._unsent.pop((one.key, one.source)) for one in items])
 
     def restored(self) -> None:
-        """Counts may have been skipped, so the rates begin again."""
+        """Discard all counts, as a gap from a snapshot would falsify the rates."""
         self._kept.clear()
         self._kept_counts = 0
         self._heard.clear()
@@ -233,7 +254,9 @@ class TrafficMeter(Listener):
 
     def counted(self, command: NoteTraffic) -> None:
         recent = recent_ms(self._clock.wall_ms())
-        if command.at_ms < recent.stop:  # After a restart, the log tells what is usual.
+        # Learn from old commands, too. After a restart, the replayed log shows what is
+        # usual for each service.
+        if command.at_ms < recent.stop:
             self._learn(command)
         if command.at_ms not in recent:
             if command.at_ms < recent.start:
@@ -276,7 +299,9 @@ class TrafficMeter(Listener):
             if catalog.counts(name)[1] and not is_replaced(catalog, name):
                 usual = self.usual.of(name) if catalog.rules.overdue_calls else None
                 failing.add(command.at_ms, counts, self._by_source(name), usual)
-            else:  # These errors must not count against the service once it is back.
+            # The service has no usable instance. The errors from this time must not
+            # count against it once it is back.
+            else:
                 failing.streaks.pop(name, None)
 
     def _by_source(self, service: str) -> Iterator[Rounds]:
@@ -313,7 +338,7 @@ class TrafficMeter(Listener):
             rounds.clear()
 
     def called(self) -> list[str]:
-        """Return the services that may have been called lately; a copy."""
+        """Return a new list of the services that may have been called lately."""
         return list(self._heard)
 
     def has_errors(self, service: str) -> bool:
@@ -325,13 +350,16 @@ class TrafficMeter(Listener):
             self._errors[service] = total
 
     def with_errors(self) -> list[str]:
-        """Return the services of which a call may have failed lately; a copy."""
+        """Return a new list of the services whose calls may have failed lately."""
         return list(dict.fromkeys([*self._errors, *self.failing.waits]))
 
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Calls:
-        """Count the calls of a service, or of some callers; 0 if no call has failed."""
+        """Count the last minute's calls and failures of a service, or of some callers.
+
+        If no call of the service has failed, all counts are 0, even the total.
+        """
         stuck = self.failing.stuck(service, self._clock.wall_ms())
         if service not in self._errors and not stuck:
             return Calls()
@@ -347,7 +375,7 @@ class TrafficMeter(Listener):
         return _total(self._found(service, keys))
 
     def overdue_calls(self, service: str) -> int:
-        """Return about how many overdue calls still wait, while none succeeds."""
+        """Estimate how many overdue calls are waiting while no call succeeds."""
         return self.failing.stuck(service, self._clock.wall_ms(), COMPLETE_MS)
 
     def overdue_ms(self, service: str) -> int:
@@ -360,13 +388,13 @@ class TrafficMeter(Listener):
         return int(1_000 * overdue_after_s(max(longest_ms or 0, may_wait_ms) / 1_000))
 
     def callers_of(self, service: str) -> list[DependencyKey]:
-        """Return the dependencies on a service that have reported calls lately."""
+        """Return the keys of a service's callers that have reported calls lately."""
         recent = recent_ms(self._clock.wall_ms())
         callers = self._heard.get(service, {}).items()
         return [key for key, rounds in callers if rounds[-1].at_ms in recent]
 
     def failed_calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return the calls of a dependency that fail or hang; None if none do."""
+        """Return one caller's failed or hung calls to a service, or None."""
         since_ms, c = self._since_onset(self._failed, key)
         hung = max(hanging(c), c.waiting * WAITING_EACH_S * 1_000 / WINDOW_MS)
         if not (bad := c.errors + hung):
@@ -377,13 +405,16 @@ class TrafficMeter(Listener):
         return BadCalls(since_ms, total, bad, False, hang, are_answered, wait)
 
     def slow_calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return the slow calls of a dependency; None if it has none."""
+        """Return one caller's slow calls to a service; None if it has none."""
         since_ms, counts = self._since_onset(self._slow, key)
         slow = _slow_in(counts)
         return BadCalls(since_ms, counts.calls, slow, are_slow=True) if slow else None
 
     def works(self, key: DependencyKey, since_ms: int) -> bool:
-        """True if a dependency's calls have worked after an onset's first round."""
+        """True if one caller's calls to a service have worked since ``since_ms``.
+
+        The first counts after that time are skipped, as they include earlier calls.
+        """
         c = self._sum(key, since_ms + COMPLETE_MS)
         bad = c.errors + c.given_up + c.overdue + _slow_in(c)
         return c.calls >= MIN_WORKING_CALLS and bad <= WORKING_SHARE * c.calls
@@ -394,13 +425,17 @@ class TrafficMeter(Listener):
         if (level := onsets.levels.get(key)) is None:
             return 0, CallCounts(key)
         is_known = level.since_ms > self._missed_ms + COMPLETE_MS
-        # The first round also has the good calls from before the onset.
+        # Skip the first counts after the trouble began if there are later ones, as the
+        # first counts also include good calls from before it.
         later = self._sum(key, level.since_ms + COMPLETE_MS)
         counts = later if later.calls else self._sum(key, level.since_ms)
         return level.since_ms * is_known, counts
 
     def _sum(self, key: DependencyKey, since_ms: int) -> CallCounts:
-        """Add up a dependency's recent rounds after a time; of latencies, the slow."""
+        """Add up one caller's recent counts that were written after ``since_ms``.
+
+        The result's latency histogram holds only the number of slow calls.
+        """
         total, slow = CallCounts(key), 0.0
         for at_ms, counts in self._found(key[0], [key]):
             if at_ms > since_ms:
@@ -423,7 +458,7 @@ class TrafficMeter(Listener):
     def of(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Traffic | None:
-        """Return the traffic of a service, or of some of its callers; None: unknown."""
+        """Return the traffic of a service or of some callers; None if unknown."""
         return summed(self._found(service, keys), self._clock.wall_ms())
 
 
@@ -434,17 +469,17 @@ def _slow_in(counts: CallCounts) -> float:
 
 
 def mean_ms(total_ms: int, calls: int) -> int:
-    """Return a mean, rounded up."""
+    """Return the mean time per call, rounded up."""
     return -(-total_ms // max(1, calls))
 
 
 def recent_ms(now_ms: int) -> range:
-    """Return the times at which a round may have ended if it is to count."""
+    """Return the range of write times for which counts still count as recent."""
     return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
 
 
 def summed(found: list[Counted], now_ms: int) -> Traffic | None:
-    """Return the traffic of these rounds; None if no call has ended."""
+    """Return the traffic metrics of these counts; None if no call has ended."""
     total = _total(found)
     return traffic_of(per_second(found, now_ms), total) if total.calls else None
 
@@ -462,7 +497,7 @@ def _commonest(counts: CallCounts) -> str:
 
 
 def traffic_of(rate: float, total: CallCounts) -> Traffic:
-    """Return these figures rounded, with the percentiles of the latencies."""
+    """Return the rounded traffic metrics, with the percentiles of the latencies."""
     p50, p95, p99 = (percentile_ms(total.latencies, p) for p in (0.5, 0.95, 0.99))
     errors, given_up = total.errors / total.calls, total.given_up / total.calls
     return Traffic(
@@ -503,7 +538,7 @@ def _add_details(
 
 
 def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
-    """Return the rate in the last window for which all rounds have arrived."""
+    """Return the calls per second in the latest window with complete counts."""
     weights = weights_of(found, now_ms, window_ms)
     return sum([one.counts.calls * w for one, w in zip(found, weights, strict=True)])
 
@@ -511,10 +546,11 @@ def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) ->
 def weights_of(
     found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS
 ) -> list[float]:
-    """Return what one call of each round adds to ``per_second``.
+    """For each batch of counts, return how much one of its calls adds to the rate.
 
-    The rounds of replicas overlap, so each counts by its part of the window. While
-    callers may keep successes, the window ends so much earlier.
+    Each batch covers its own time span, so it counts only with the part that lies
+    inside the window. While callers may defer their reports of successes, the window
+    ends DEFER_MS earlier.
     """
     spans = [(at_ms, c.span_ms + c.deferred_ms) for at_ms, c in found]
     end_ms = now_ms - COMPLETE_MS

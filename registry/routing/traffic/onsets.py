@@ -1,8 +1,9 @@
-"""Remembers since when some of a dependency's calls have been bad. Pure.
+"""Remembers when one caller's calls to a service (a *dependency*) began to go bad.
 
-The onset is the first bad call, or the last clear rise of their share. So a dependency
-that has lost a few calls for days gets a new onset when it breaks. Rises are found by a
-cumulative sum of log-likelihood ratios (CUSUM; Page, 1954), which works at any rate.
+This time is the *onset*: the first bad call, or the last clear rise in the share of bad
+calls. So a dependency that has lost a few calls for days gets a new onset when it
+really breaks. Rises are found by a cumulative sum of log-likelihood ratios (CUSUM;
+Page, 1954), which works at any rate of calls.
 """
 
 from collections import OrderedDict
@@ -12,40 +13,43 @@ from msgspec import Struct
 
 from registry.state.catalog.commands import CallCounts, DependencyKey
 
-# The dependency whose last bad call is the oldest is forgotten.
+# The most dependencies that are tracked. Beyond that, the dependency whose last bad
+# call is the oldest is forgotten.
 MAX_ONSETS = 20_000
-# A dependency that works is forgotten so long after its last bad call. One that is
-# only idle keeps its onset, as nothing shows that it has recovered.
+# A dependency whose calls work again is forgotten this long after its last bad call. A
+# dependency that has no calls keeps its onset, as nothing shows that it has recovered.
 KEPT_MS = 3_600_000
-# The usual share of bad calls follows the present one with this half-life.
+# The usual share of bad calls is a moving average with this half-life.
 HALF_LIFE_MS = 300_000
-# A share outside these bounds counts as the lower one, or cannot rise clearly.
+# A usual share of bad calls below LEAST_SHARE is treated as LEAST_SHARE. From
+# MOST_SHARE on, the share cannot rise clearly any more, so no new onset is detected.
 LEAST_SHARE, MOST_SHARE = 0.001, 0.7
-# A rise is clear if it is e^8, about 3,000, times as likely as the usual share.
+# The share of bad calls has clearly risen if a higher share explains the calls e^8
+# (about 3,000) times better than the usual share does.
 CLEAR_SCORE = 8.0
 
 
 class _Level(Struct, gc=False):
     since_ms: int
-    # The ends of the last round, and of the last one with a bad call.
+    # The times of the last batch of counts, and of the last batch with a bad call.
     at_ms: int
     bad_ms: int
-    # Older calls weigh less.
+    # The numbers of all calls and of bad calls. Both decay with HALF_LIFE_MS.
     calls: float = 0.0
     bad: float = 0.0
-    # The evidence for a rise, and the beginning of its first round.
+    # The CUSUM score for a rise in the share of bad calls, and when that rise began.
     score: float = 0.0
     rising_ms: int = 0
 
 
 class Onsets:
-    """The onsets of one kind of bad calls."""
+    """Tracks when each caller's calls began to go bad, for one kind of bad calls."""
 
     def __init__(self) -> None:
         self.levels: OrderedDict[DependencyKey, _Level] = OrderedDict()
 
     def add(self, at_ms: int, counts: CallCounts, bad: float) -> None:
-        """Take a round, of whose calls ``bad`` were bad."""
+        """Add one batch of a caller's counts. ``bad`` is its number of bad calls."""
         key, began_ms = counts.key, at_ms - counts.span_ms
         level = self.levels.get(key)
         if not bad and (level is None or at_ms - level.bad_ms > KEPT_MS):
@@ -70,7 +74,10 @@ class Onsets:
 
 
 def _evidence(usual: float, calls: int, bad: float) -> float:
-    """Return the log of how much better a clearly higher share explains a round."""
+    """Return the log-likelihood ratio of a clearly higher share of bad calls.
+
+    It compares how well that share and the ``usual`` share explain these calls.
+    """
     usual = max(usual, LEAST_SHARE)
     higher = min(0.95, 2 * usual + 0.1)
     return bad * log(higher / usual) + (calls - bad) * log((1 - higher) / (1 - usual))

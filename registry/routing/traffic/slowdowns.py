@@ -3,11 +3,11 @@
 A call is *slow* if it takes far longer than the service's usual p95, and long enough to
 matter. A service is slow if all of this holds:
 
-1. Most calls of the last minute are slow, and there are enough of them. A heavy tail,
-   or a few calls at night, are not.
-2. That is so for most of the callers whose calls were quick before. A new caller, or a
-   nightly job, may simply use a slower path.
-3. For one of these callers it has lasted longer than a cold start.
+1. Most calls of the last minute are slow, and there are enough calls. So a heavy tail,
+   or a few slow calls at night, do not make a service slow.
+2. Most of the callers whose calls used to be fast now have mostly slow calls. A new
+   caller, or a nightly job, may simply use a slower path.
+3. For at least one of these callers, the slowdown has lasted longer than a cold start.
 
 All inputs come from the log, so replicas agree, except for a while after a restart.
 """
@@ -28,35 +28,39 @@ from registry.wire.times import time_of
 # A call is slow if it takes this many times the usual p95, and at least this long.
 FACTOR, FLOOR_MS = 4, 250
 MIN_CALLS, MIN_DURATION_MS = 10, 90_000
-# A caller is forgotten after this time without a call. A slowdown is compared for as
-# long with the latency from before it, even if that had been known for only a minute.
+# A caller is forgotten after this time without a call. A slowdown is also compared for
+# this long with the usual latency from before it, even if that latency had been
+# measured for only a minute.
 KEPT_MS = 1_800_000
 
 
 class _Pace(Struct, gc=False):
-    """The calls of one dependency."""
+    """Tracks whether one caller's calls to one service are mostly slow or fast."""
 
-    # The end of its last round.
+    # The time of the caller's last batch of counts.
     at_ms: int
-    # Its slow calls minus its quick ones, kept within ``MIN_CALLS`` of 0.
+    # The number of slow calls minus the number of fast calls, clamped to plus or minus
+    # ``MIN_CALLS``.
     balance: float = 0.0
     was_quick: bool = False
-    # Since when the balance is positive; 0: it is not, or it was never quick.
+    # Since when ``balance`` has been positive. It is 0 if the balance is not positive,
+    # or if the caller's calls were never fast.
     since_ms: int = 0
     usual_ms: float = 0.0
 
 
 class Slowdowns(Listener):
-    """The pace of each dependency; the one that was called last is at the end."""
+    """Tracks the speed of each caller's calls, to find the services that are slow."""
 
     def __init__(self, traffic: TrafficMeter) -> None:
         self._traffic = traffic
         self._paces: OrderedDict[DependencyKey, _Pace] = OrderedDict()
-        # A survey reads only these dependencies, whose pace has a ``since_ms``.
+        # The callers whose calls have become slow (their ``since_ms`` is set). A survey
+        # of all services reads only these.
         self._slowed: set[DependencyKey] = set()
 
     def restored(self) -> None:
-        """What was known of the callers still holds."""
+        """Keep everything: a snapshot does not invalidate the callers' speeds."""
 
     def counted(self, command: NoteTraffic) -> None:
         for counts in command.items:
@@ -71,13 +75,15 @@ class Slowdowns(Listener):
 
     def _follow(self, pace: _Pace, counts: CallCounts, at_ms: int) -> None:
         if at_ms - pace.since_ms > KEPT_MS:
-            # The meter may or may not have counted this round yet; that changes little.
+            # Refresh the usual latency, except during a recent slowdown. It matters
+            # little whether the meter has already added these counts.
             usual = self._traffic.usual.of(counts.key[0])
             pace.usual_ms = usual.p95_ms if usual else 0.0
         balance = pace.balance + _excess(counts.latencies, pace.usual_ms)
         pace.balance = max(-MIN_CALLS, min(MIN_CALLS, balance))
         pace.was_quick |= balance <= -MIN_CALLS
-        # Nothing is known of a pause, so the duration begins again after it.
+        # After a gap without calls, the slowdown's duration starts again, as the
+        # service may have been fast during the gap.
         since_ms = pace.since_ms if at_ms - pace.at_ms <= WINDOW_MS else 0
         pace.since_ms = (since_ms or at_ms) if pace.was_quick and balance > 0 else 0
         pace.at_ms = at_ms
@@ -104,7 +110,7 @@ class Slowdowns(Listener):
         return Slowness(p95_ms, first.usual_ms, time_of(first.since_ms))
 
     def calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return a dependency's calls if they have become slow, even only just now."""
+        """Return one caller's calls if they have become slow, however recently."""
         if (pace := self._paces.get(key)) is None or not pace.since_ms:
             return None
         latencies = self._traffic.last_minute(key[0], [key]).latencies
@@ -114,6 +120,9 @@ class Slowdowns(Listener):
 
 
 def _excess(latencies: Latencies, usual_ms: float) -> float:
-    """Return the slow calls minus the others. Without a usual latency none is slow."""
+    """Return the number of slow calls minus the number of other calls.
+
+    If the usual latency is unknown (0), no call counts as slow.
+    """
     limit = bucket_of(max(FLOOR_MS, FACTOR * usual_ms))
     return sum([n if usual_ms and b >= limit else -n for b, n in latencies.items()])

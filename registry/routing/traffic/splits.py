@@ -1,4 +1,4 @@
-"""Treats the default route of a policy as shares of versions. Pure."""
+"""Reads and writes a policy's default route as a split between versions."""
 
 from collections import defaultdict
 from typing import NamedTuple
@@ -8,16 +8,16 @@ from msgspec.structs import replace
 from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.state.catalog.policies.policy_history import Release, default_route
 
-# Stands for a share that names no version, and so takes all.
+# The version name of a share that names no version, and so matches every version.
 ANY = ""
 
 
 class VersionSplit(NamedTuple):
-    """Where the calls go that match no condition."""
+    """How the default route divides its calls among versions."""
 
-    # What all shares demand besides their version.
+    # The conditions that all shares have in common, besides their version.
     conditions: Subset
-    # By version, in the order of the shares.
+    # Each version's percentage of the calls, in the order of the split's shares.
     pcts: dict[str, float]
 
 
@@ -42,7 +42,7 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Remove the shares of versions, and keep the conditions that they all have."""
+    """Remove the split between versions, but keep its shares' common conditions."""
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)
@@ -50,9 +50,10 @@ def without_split(policy: Policy) -> Policy:
 
 
 def canary_of(policy: Policy, release: Release | None) -> str | None:
-    """Return the version that is or was released.
+    """Return the canary: the version of the current or the last release, or None.
 
-    In a split that was written by hand, it is the version with the smallest share.
+    In a split that was written by hand, the canary is the version with the smallest
+    share.
     """
     if release is not None:
         return release.version

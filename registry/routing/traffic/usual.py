@@ -1,13 +1,13 @@
-"""What is usual for the calls of each service. Pure.
+"""Learns the usual latency and the usual rates of each service's calls.
 
-A service's calls are summed up in *periods* of at least a minute and 20 successes. So
-a quiet service has long periods, and none ends while no call succeeds. The usual values
-are the medians of the last 60 periods. The latest two are left out, as an incident may
-have begun in them.
+A service's calls are summed up in *periods*, each of at least a minute and at least 20
+successes. So a quiet service has long periods, and no period ends while no call
+succeeds. The usual values are the medians of the last 60 periods. The latest two
+periods are left out, as an incident may have begun in them.
 
-Long polls can be too rare for a percentile. So callers also report their longest wait,
-and a wait is usual once calls have reached it in three different minutes of an hour.
-A single incident, whose calls all end together, is not enough for that.
+Long polls can be too rare to show in a percentile. So callers also report their longest
+wait. A wait counts as usual once calls have reached it in three different minutes of an
+hour. A single incident, whose calls all end together, is not enough for that.
 """
 
 from array import array
@@ -31,7 +31,7 @@ PERIOD_MS, MIN_SUCCESSES = 60_000, 20
 FIRST_PERIOD_MS = 20_000
 PERIODS, UNSETTLED = 60, 2
 RECURRENCES, WAITS_KEPT_MS = 3, 3_600_000
-# A service's history takes about so much memory.
+# The approximate memory of one service's history.
 HISTORY_BYTES = 2_500
 
 
@@ -39,21 +39,23 @@ class Usual(NamedTuple):
     """The usual calls of a service."""
 
     p95_ms: float
-    # Calls per minute. Timeouts count as hung.
+    # The successful calls and the hung calls per minute. Timeouts count as hung.
     passed: float
     hung: float
 
 
 class _History(Struct, gc=False):
-    # The period that has not ended.
+    # The start time and the counts of the current period.
     began_ms: int
     passed: int = 0
     hung: int = 0
     latencies: Latencies = {}
-    # The fields of ``Usual`` for each period in turn, oldest first.
+    # A flat array with the three fields of ``Usual`` for each period, oldest period
+    # first.
     periods: array[float] = field(default_factory=lambda: array("f"))
     usual: Usual | None = None
-    # For each minute with a long wait: the time of its first, and its longest.
+    # For each minute in which a long wait was reported: the time of the first such
+    # report, and the longest wait in ms.
     waits: list[tuple[int, int]] = []
 
     def end_period(self, at_ms: int) -> None:
@@ -80,7 +82,11 @@ class UsualCalls:
         self.histories = BoundedMap[str, _History](MAX_SETBACKS)
 
     def add(self, at_ms: int, counts: CallCounts, *, is_down: bool) -> None:
-        """Take one caller's round. An outage ends no period."""
+        """Add one batch of a caller's counts.
+
+        During an outage (``is_down``), only the longest wait is recorded, and no period
+        ends.
+        """
         service, passed = counts.key[0], counts.calls - counts.errors - counts.given_up
         if (history := self.histories.get(service)) is None and not passed:
             return
@@ -104,10 +110,10 @@ class UsualCalls:
         return history.usual if history else None
 
     def longest_ms(self, service: str, now_ms: int) -> float | None:
-        """Return how long calls may take without being remarkable; None: unknown.
+        """Return the longest duration that is still normal for a call; None if unknown.
 
-        The latest successes count at once. So in an overload, this grows with the
-        queues.
+        The latest successes count at once. So during an overload, the result grows as
+        the queues do.
         """
         one = self.histories.get(service)
         if one is None or (one.passed < MIN_SUCCESSES and not one.usual):

@@ -1,6 +1,7 @@
-"""Counts the instances that are cut off or unhealthy. Pure.
+"""Counts each version's ejected and unhealthy instances. No I/O.
 
-They get no calls, so none of their calls fail, and their version may look good.
+These instances get no calls, and so have no failed calls. Judged by its calls alone,
+their version could look good.
 """
 
 from collections import Counter
@@ -10,12 +11,17 @@ from registry.model import BreakerState, Instance, Status
 from registry.state.catalog.outages.outages import fails
 from registry.state.catalog.records import is_forced_open
 
-# A canary is not good while its share of such instances exceeds the others' by this.
+# A canary is not judged good while its share of ejected or unhealthy instances exceeds
+# that of the other versions by this margin.
 ABSENT_MARGIN = 0.10
 
 
 class Absences:
-    """By version. Starting, drained and forced-open instances do not count."""
+    """The numbers of ejected and unhealthy instances, for each version.
+
+    Starting instances, drained instances and those that an operator has ejected do not
+    count.
+    """
 
     def __init__(self, instances: Iterable[Instance]) -> None:
         self.cut_off, self.on_trial = Counter[str](), Counter[str]()
@@ -33,9 +39,13 @@ class Absences:
                     )
 
     def doubt(self, canary: str, called: Iterable[str]) -> str:
-        """Say why a canary cannot be good beside the versions that get calls, or ""."""
+        """Return a reason if too many of the canary's instances are out, else "".
+
+        The canary is compared with ``called``, the versions that get calls.
+        """
         absent, every = self.cut_off + self.unhealthy, self._healthy + self.unhealthy
-        # A single unhealthy instance may have lost its host.
+        # A single unhealthy instance is not held against the canary, as its host may
+        # have failed.
         if not self.cut_off[canary] and absent[canary] <= 1:
             return ""
         others = set(called) - {canary}

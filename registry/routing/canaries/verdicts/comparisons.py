@@ -1,7 +1,11 @@
-"""Keeps the calls of services that have several versions, for ``judging``.
+"""Collects the calls of services that have several versions, for ``judging``.
 
-Every replica hears the same counts in the same order, so all come to the same verdicts.
-A replica that has just started knows fewer calls, and says so.
+Every replica reads the same counts from the log in the same order, so all replicas
+reach the same verdicts. A replica that has just started knows fewer calls, and its
+verdicts state the time that they cover.
+
+Calls are kept in *periods* of up to a minute. Within a period, versions are compared in
+*strata*: groups of calls that were made at about the same time (see ``evidence``).
 """
 
 from collections.abc import Callable, Iterator
@@ -43,63 +47,76 @@ from registry.state.catalog.views import Catalog
 from registry.wire.traffic import VersionVerdict
 
 MINUTE_MS = 60_000
-# How many minutes of calls count: while a release runs, and at other times.
+# How many minutes of calls are compared: during a release, and at other times.
 RELEASE_MINUTES, USUAL_MINUTES = 60, 10
-# A stratum ends once two versions have so many calls in it, or after a minute.
+# A stratum (calls made at about the same time) ends once it has this many calls and at
+# least two versions, or after a minute.
 STRATUM_CALLS = 100
-# A version also warms up while new instances get this share of its calls. That holds
-# for some seconds more, as a small round may have no call to them.
+# A version counts as warming up while its new instances get more than COLD_SHARE of its
+# calls, and for COLD_FOR_MS afterwards, as a small batch of reports may happen to have
+# no call to the new instances.
 COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
-# Caches fill by calls, so each instance also gets so many calls to warm up.
+# A version also counts as warming up until it has had this many calls per instance, as
+# caches fill only through calls.
 WARM_UP_CALLS = 75
-# Without a running release, each version but the oldest is new for this time.
+# Outside a running release, a version counts as new for this long after it appeared,
+# unless it is the service's oldest version.
 NEW_FOR_MS = 3_600_000
-# A version that has had no call for this time is neither good nor a problem.
+# A version that has had no call for this long is not judged good, and is not reported
+# as a problem either.
 CALLED_WITHIN_MS = 70_000
-# The counts of a call have reached the log after this time.
+# A call's counts reach the log within this time.
 REPORTED_WITHIN_MS = 30_000
-# The most services that are compared. Only running releases exceed the first bound.
+# The most services that are compared at once. Beyond MAX_SERVICES, only services with a
+# running release are added, up to MAX_WITH_RELEASES.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
-# The memory of a version in one period, and of each group of its keys or instances.
+# The approximate memory for one version in one period, and for each of its groups of
+# routing keys or instances.
 VERSION_BYTES, ROW_BYTES = 2_300, 150
-# A comparison counts as at least so large: ten minutes of two versions, without groups.
+# The least memory that one service's comparison is assumed to take. This is enough for
+# ten minutes of two versions, without groups of routing keys or instances.
 COMPARISON_BYTES = 50_000
-# Beyond so much more memory in all, large comparisons without a release start over.
+# The most memory that all comparisons together may take beyond COMPARISON_BYTES each.
+# At this limit, large comparisons are discarded, unless their release is running.
 MAX_EXTRA_BYTES = 50_000_000
-# The most services whose last called version is remembered, to notice a second one.
+# The most services in ``_single``, which remembers the last called version of each
+# service in order to notice a second version. At this limit, it is cleared.
 MAX_SINGLE = 50_000
-# Judging takes about 1 ms per COMPARISON_BYTES, and a list of states asks about all
-# services. So for each ms beyond JUDGED_AFRESH, states keep a verdict so much longer.
+# Judging takes about 1 ms per COMPARISON_BYTES, and listing the service states judges
+# all services. If that would take more than JUDGED_AFRESH ms, the states use cached
+# verdicts. Each further ms keeps the verdicts in the cache for KEPT_FOR_S longer.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
 BASELINE_REASON = "the other versions are compared with it"
 
-# Versions, each with the reason of its verdict.
+# The versions that do worse than the others, each with the reason for that verdict.
 _Worse = tuple[tuple[str, str], ...]
 
 
 class Comparison:
-    """The recent calls of one service, within one attempt at a release."""
+    """The recent calls of one service's versions. Each release gets a new object."""
 
     def __init__(self, began_ms: int) -> None:
         self.began_ms = began_ms
-        # From when each version has warmed up, and when it had its last calls.
+        # For each version: when its warm-up ends, and when it last had calls.
         self._warm_ms: dict[str, int] = {}
         self.last_ms: dict[str, int] = {}
         self._periods: list[Period] = []
-        # For each version that warms up: its calls, and their groups of instances.
+        # For each version that is warming up: its number of calls so far, and the
+        # groups of instances that got them.
         self._warming: dict[str, tuple[int, set[int]]] = {}
         self._has_keys = False
-        # The calls of the stratum that is open, and its period.
+        # The current stratum (calls made at about the same time): each version's calls,
+        # the stratum's start time, and the period that it belongs to.
         self._open: dict[str, TryCounts] = {}
         self._open_ms, self._open_period = 0, Period(0, 0, frozenset())
 
     def add(
         self, at_ms: int, item: ServiceCounts, *, is_comparable: bool = True
     ) -> None:
-        """Add what one replica has counted in one round."""
+        """Add one batch of call counts that a replica has written to the log."""
         versions = [one for one in _first_tries(item) if self._admits(one[0], at_ms)]
         period = self._period(at_ms, item)
         is_late = at_ms - self._open_ms >= MINUTE_MS
@@ -123,7 +140,7 @@ class Comparison:
             self._end_stratum()
 
     def extra_bytes(self) -> int:
-        """Estimate its memory beyond COMPARISON_BYTES, by the last whole period."""
+        """Estimate the memory beyond COMPARISON_BYTES, from the last full period."""
         last = self._periods[-2:-1]
         tables = (t for p in last for t in (p.by_key, p.by_instance, p.by_time))
         rows = sum([len(groups) for table in tables for groups in table.values()])
@@ -135,7 +152,7 @@ class Comparison:
         if version not in self.last_ms and len(self.last_ms) >= MAX_VERSIONS:
             return False
         self._warm_up(tries, at_ms)
-        # The clocks of the replicas differ.
+        # Never move the time back: the replicas' clocks differ.
         self.last_ms[version] = max(at_ms, self.last_ms.get(version, at_ms))
         return True
 
@@ -155,7 +172,8 @@ class Comparison:
     def _period(self, at_ms: int, item: ServiceCounts) -> Period:
         cold = frozenset(v for v, ms in self._warm_ms.items() if ms > at_ms)
         wanted = (at_ms // MINUTE_MS, item.step_ms, cold)
-        # The rounds of replicas overlap, so an earlier period may be the right one.
+        # The replicas' counts arrive slightly out of order, so an earlier period may be
+        # the right one.
         for period in self._periods[-4:]:
             if (period.minute, period.step_ms, period.cold) == wanted:
                 return period
@@ -168,8 +186,9 @@ class Comparison:
         self._open = {}
 
     def forget_before(self, minute: int) -> None:
-        """Drop the periods before this minute, and the versions that had only those."""
-        # All services do this in one step, so it looks only at the oldest periods.
+        """Drop the periods before ``minute``, and versions with no later calls."""
+        # This runs for all services without a pause, so it checks only the oldest
+        # periods.
         while self._periods and self._periods[0].minute < minute:
             del self._periods[0]
         for version, at_ms in list(self.last_ms.items()):
@@ -186,7 +205,11 @@ class Comparison:
         is_new: bool,
         before: Totals | None = None,
     ) -> Judgement:
-        """See ``judging.judge``. A version is good only while it can be compared."""
+        """Judge a version as ``judging.judge`` does.
+
+        In addition, a version is good only while both it and another version still get
+        calls.
+        """
         periods = [
             replace(one, strata=with_stratum(one.strata, self._open))
             if one is self._open_period
@@ -214,7 +237,7 @@ class Comparison:
 
 
 def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
-    """Yield those of each version, and their sum with the latencies."""
+    """Yield each version's first tries, and their totals with the latencies."""
     counts = {one.version: one for one in item.versions if one.calls}
     each = {one.version: one for one in item.first_tries}
     for version in counts | each:
@@ -235,7 +258,8 @@ def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
 class Comparisons(Listener):
     """The comparisons of all services, with a cache of their verdicts."""
 
-    # If evicted, a running service would seem to have had no calls.
+    # The memory budget may evict only services without instances. A running service
+    # would seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(
@@ -244,15 +268,17 @@ class Comparisons(Listener):
         clock: Clock,
         last_minute: Callable[[str], dict[str, list[Counted]]] = lambda _: {},
     ) -> None:
-        """``last_minute`` returns the recent rounds of each version of a service."""
+        """``last_minute(service)`` returns each version's most recent call counts."""
         self._catalog = catalog
         self._clock = clock
         self._last_minute = last_minute
-        # For each running release: when it began, and the other versions' calls before.
+        # For each running release: its start time, and the other versions' calls in the
+        # minute before that.
         self._before: dict[str, tuple[int, Totals]] = {}
         self._crashes = VersionCrashes(catalog)
         self._services: dict[str, Comparison] = {}
-        # Callers of different versions may report to different replicas.
+        # The last called version of each service that is not compared yet. It reveals a
+        # second version even if each replica's counts have only one version.
         self._single: dict[str, str] = {}
         self._judged: dict[str, dict[str, Judgement]] = {}
         # The worse versions of a service, and the time at which they were found.
@@ -260,7 +286,7 @@ class Comparisons(Listener):
         self._minute = self._extra_bytes = 0
 
     def restored(self) -> None:
-        """Keep the counts: a gap in them cannot make a verdict wrong."""
+        """Keep the counts: calls that a snapshot skips cannot falsify a verdict."""
         self._judged.clear()
 
     def policy_changed(self, name: str) -> None:
@@ -306,9 +332,10 @@ class Comparisons(Listener):
             self._judged.pop(name, None)
 
     def _stands_in(self, name: str, release: Release | None) -> bool:
-        """True if breakers have cut off all instances but those of the canary.
+        """True if only the canary has instances that are healthy and not ejected.
 
-        A shared outage then fails only the canary's calls.
+        The calls cannot be compared then, as an outage that affects all versions would
+        fail only the canary's calls.
         """
         service = self._catalog.instances.service(name)
         if not (release and is_running(release) and service and service.ejected):
@@ -331,7 +358,11 @@ class Comparisons(Listener):
         return has_several and len(self._services) < MAX_SERVICES
 
     def _present(self, name: str) -> Comparison | None:
-        """Drop the calls of an earlier attempt, as the version may have been fixed."""
+        """Return a service's comparison, unless it belongs to an earlier release.
+
+        An earlier release's calls are dropped, as the version may have been fixed
+        since.
+        """
         policies = self._catalog.policies
         comparison, release = self._services.get(name), policies.release(name)
         if comparison and comparison.began_ms != (release.began_ms if release else 0):
@@ -365,11 +396,11 @@ class Comparisons(Listener):
         self.policy_changed(name)
 
     def names(self) -> list[str]:
-        """Return the services that are compared; a copy."""
+        """Return a new list of the services that are compared."""
         return list(self._services)
 
     def of(self, name: str) -> dict[str, Judgement]:
-        """Judge each version whose calls are compared, and a canary that crashes."""
+        """Return the verdict on each version, from its calls and a canary's crashes."""
         judged, release = self._by_calls(name), self._catalog.policies.release(name)
         canary = canary_of(self._catalog.policies.in_force(name), release)
         if not canary or (release and release.phase is ReleasePhase.PROMOTED):
@@ -429,7 +460,7 @@ class Comparisons(Listener):
         )
 
     def _is_retired(self, name: str, version: str) -> bool:
-        """True if the end of a release has really taken the version's calls away."""
+        """True if a release has retired a version, and its calls have stopped."""
         release = self._catalog.policies.release(name)
         split = split_of(self._catalog.policies.in_force(name))
         if release is None or split is None or split.pcts.get(version) != 0:
@@ -439,7 +470,11 @@ class Comparisons(Listener):
         )
 
     def _new_versions(self, name: str) -> set[str]:
-        """Return the canary; or else the young versions, and one just rolled back."""
+        """Return the versions that are judged as new.
+
+        While there is a canary, it is the only new version. Otherwise the new versions
+        are those that appeared recently, and the version that was rolled back last.
+        """
         catalog, release = self._catalog, self._catalog.policies.release(name)
         canary = canary_of(catalog.policies.in_force(name), release)
         if canary and (release is None or is_running(release)):

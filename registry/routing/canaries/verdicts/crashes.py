@@ -1,18 +1,21 @@
-"""Tells whether a canary crashes more often than the other versions.
+"""Decides whether a canary crashes more often than the other versions.
 
-A crash is whatever ``catalog.outages.setbacks`` counts as the failure of an instance.
+A crash is anything that ``catalog.outages.setbacks`` counts as an instance's failure.
 
-1. Instances that ran side by side and failed together are one event, as they may share
-   a host. If five fail in each event, twenty instances count as four units.
-2. If the versions are equal, each event falls on the canary with its share of the
-   units. A likelihood ratio says how badly that explains the events.
-3. The worst old instance never excuses the canary. A proof leaves that instance out
-   only if it is clearly in a crash loop.
-4. Without proof, a canary is not good until its next crash is overdue, unless the
-   others have crashed about as often in this release.
+1. Instances that ran at the same time and failed together count as one *event*, as they
+   may share a host. Instances are then counted in *units* of that size: if five fail in
+   each event, twenty instances count as four units.
+2. If the versions are equally good, the chance that an event hits the canary equals the
+   canary's share of the units. A likelihood ratio measures how badly that assumption
+   explains the observed events.
+3. The crashes of the single worst old instance never excuse the canary. But to prove
+   the canary worse, that instance is left out only if it is clearly in a crash loop.
+4. A canary that has crashed, but is not proven worse, is not judged good until its next
+   crash is overdue. This does not apply if the other versions have crashed about as
+   often in this release.
 
-Like the calls, the crashes are not in a snapshot. But the catalog's own record of a
-crash loop is, and keeps the canary from being good on every replica.
+Crashes, like calls, are not stored in snapshots. But the catalog's own record of a
+crash loop is stored, so no replica judges a looping canary good.
 """
 
 from collections import Counter, defaultdict
@@ -28,23 +31,32 @@ from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import host_port
 from registry.wire.traffic import MAX_CRASH_WAIT_S
 
-# The likelihood ratio that proves a canary worse, and the one that makes it a suspect.
+# The likelihood ratio that proves a canary worse, and the lower ratio that makes it a
+# suspect, which delays a good verdict.
 PROOF, SUSPICION = 2_000, 10
-# A canary may crash so many times as often as the others.
+# A canary is tolerated if it crashes at most this many times as often as the other
+# versions.
 TOLERATED = 2
-# With so many crashes more than the rest, an old instance is in a loop, not unlucky.
+# An old instance counts as being in a crash loop if it has this many crashes more than
+# the average of the other old instances.
 LOOP_LEAD = 4
-# Each period is tested, so that a long good past does not hide a new loop.
+# The crashes are tested over each of these time spans, so that a long time without
+# crashes does not hide a new crash loop.
 PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
-# Leases and checks may notice the failure of one host so far apart.
+# Failures within this time count as one event. When a host fails, leases and checks may
+# notice its instances this far apart.
 TOGETHER_MS = 40_000
-# The others may share a few hosts, so they get at most so many units for each new one.
+# The old versions count as at most this many units (groups of instances that fail
+# together) for each unit of the canary, as they may all run on a few hosts.
 MAX_ODDS = 3
-# The others are credited with one more unit that has run so long without a crash.
-# So a fast loop needs fewer crashes for its proof than a slow one. The credit shrinks
-# if the others crash, too, as a few crashes in a row may then be chance.
+# The old versions are credited with one extra unit (a group of instances that fail
+# together) that has run for this long without a crash. The credit weighs more in a
+# short time span, so a fast crash loop is proven with fewer crashes than a slow loop.
+# The credit shrinks if the old versions also crash, as a few crashes in a row may then
+# be chance.
 CREDIT_MS = 600_000
-# How long a crash keeps a canary from being good: at least, and as a suspect.
+# After a crash, a canary is not judged good for at least MIN_WAIT_MS. If its crashes
+# make it a suspect, it waits for SUSPECT_WAIT_MS.
 MIN_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 600_000
 # A service's instances are counted at most once in this time.
 COUNT_EVERY_MS = 5_000
@@ -53,16 +65,21 @@ MAX_SERVICES, MAX_CRASHES, MAX_VERSIONS = 500, 200, 32
 
 class _Crash(NamedTuple):
     failure: InstanceFailure
-    # The number of instances that each version had then.
+    # The number of instances that each version had at the time of the crash.
     sizes: Counter[str]
 
 
 class VersionCrashes:
-    """The last crashes, also before a release: they tell which version was looping."""
+    """Keeps each service's latest crashes, with the version that crashed.
+
+    Crashes from before a release are kept, as they show which version a crash loop
+    belongs to.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # The service with the oldest last crash comes first.
+        # Each service's crashes. The service whose last crash is the oldest is evicted
+        # first.
         self._crashes = BoundedMap[str, list[_Crash]](MAX_SERVICES)
         self._sizes: dict[str, Counter[str]] = {}
         self._counted_ms = 0
@@ -90,9 +107,11 @@ class VersionCrashes:
     def objection(
         self, name: str, canary: str, since_ms: int, now_ms: int
     ) -> tuple[bool, str]:
-        """Return whether a canary is worse, and a reason if it cannot be good.
+        """Judge a canary by its crashes.
 
-        A crash before ``since_ms`` proves nothing, and only causes a wait.
+        Return whether it is proven worse, and the reason why it cannot be judged good,
+        or "". A crash before ``since_ms`` cannot prove it worse, and only delays a good
+        verdict.
         """
         crashes = self._crashes.get(name, [])
         if own := [c for c in crashes if c.failure.version == canary]:
@@ -110,7 +129,8 @@ class VersionCrashes:
             if wait_ms and (left_s := (last.at_ms + wait_ms - now_ms) // 1_000) > 0:
                 return False, f"{last.address} crashed; watching it for {left_s} s more"
         if looping := self._catalog.setbacks.crashing_addresses(ServiceName(name)):
-            # An instance that was gone before this attempt is no part of it.
+            # Ignore the crash loops of instances that were gone before this release
+            # began.
             last_ms = {one.address: one.failed_ms for one, _ in crashes}
             if earlier := {at for at in looping if last_ms.get(at, inf) < since_ms}:
                 looping -= earlier.difference(self._versions(name, []))
@@ -120,7 +140,7 @@ class VersionCrashes:
         return False, ""
 
     def _versions(self, name: str, failed: list[InstanceFailure]) -> dict[str, str]:
-        """Return the version at each address of a service, and of these failures."""
+        """Map addresses to versions, for a service's instances and for ``failed``."""
         service = self._catalog.instances.service(name)
         each = (one.registration for one in service.shown.values()) if service else ()
         present = {host_port(r.host, r.port): r.version for r in each}
@@ -128,7 +148,11 @@ class VersionCrashes:
 
 
 def _overdue_ms(own: list[_Crash]) -> int:
-    """Return twice the time between crashes, if all instances live as the last did."""
+    """Return how long after the canary's last crash the next crash is overdue.
+
+    That is twice the expected time between crashes, assuming that each instance runs
+    for as long as the last crashed instance did.
+    """
     last, sizes = own[-1]
     together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
     gap_ms = (last.at_ms - last.up_ms) * together // max(together, sizes[last.version])
@@ -138,9 +162,10 @@ def _overdue_ms(own: list[_Crash]) -> int:
 def _compare(
     crashes: list[_Crash], canary: str, old: set[str], end_ms: int, period_ms: int
 ) -> tuple[float, int, str] | None:
-    """Return the log of the likelihood ratio, the canary's events, and the figures.
+    """Compare the canary's crashes with those of the old versions in one time span.
 
-    Returns None if the others' crashes excuse those of the canary.
+    Return the log of the likelihood ratio, the canary's number of crash events, and a
+    description for the verdict. Returns None if the old versions crash about as often.
     """
     all_others = [one for one, _ in crashes if one.version in old]
     crashes = [c for c in crashes if c.failure.at_ms > end_ms - period_ms]
@@ -172,7 +197,11 @@ def _compare(
 def _rate(
     failures: list[InstanceFailure], size: float, lead: float = LOOP_LEAD
 ) -> float:
-    """Return the crashes per instance, without one that has ``lead`` crashes more."""
+    """Return the crashes per instance, among ``size`` instances.
+
+    The worst instance is left out if it has at least ``lead`` crashes more than the
+    average of the others.
+    """
     worst = _count_events(failures, inf)
     if size > 1 and worst >= (rest := (len(failures) - worst) / (size - 1)) + lead:
         return rest
@@ -180,9 +209,11 @@ def _rate(
 
 
 def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
-    """Count the failures of instances that ran side by side within this time as one.
+    """Count crash events, merging failures that probably have a common cause.
 
-    Without a limit, that gives the most failures that one instance can have had.
+    Failures are one event if their instances ran at the same time, and failed within
+    ``within_ms``. If ``within_ms`` is infinite, the result is the most failures that
+    any single instance can have had.
     """
     count, last_ms = 0, 0
     for failed_ms, up_ms in sorted((one.failed_ms, one.up_ms) for one in failures):

@@ -1,28 +1,31 @@
-"""The statistics behind a verdict. Pure.
+"""The statistics behind a version's verdict. No I/O.
 
-The verdict is asked for again and again while calls arrive, and an ordinary test would
-then find a difference by chance sooner or later. So "worse" rests on an e-value, which
-stays valid however often it is looked at (Ramdas, Grünwald, Vovk and Shafer,
-"Game-theoretic statistics and safe anytime-valid inference", 2023):
+The verdict is computed again and again while calls arrive, and an ordinary significance
+test would then find a difference by chance sooner or later. So "worse" is based on an
+e-value, which stays valid however often it is checked (Ramdas, Grünwald, Vovk and
+Shafer, "Game-theoretic statistics and safe anytime-valid inference", 2023):
 
-1. Calls of the same few seconds form a stratum. If a version fails at most TOLERATED
-   times as often as the others, each failure of a stratum falls on it with a chance of
-   at most q, which follows from the numbers of calls. So a fault that hits all versions
-   blames none, even while the shares change.
-2. If it fails t times as often as that, the likelihood of a stratum is higher by
-   t ** own failures / (1 + q * (t - 1)) ** all failures. The product over the strata,
-   averaged over some t, is the e-value. With the mean of q in its place, the product is
-   no larger (Jensen's inequality), so a few sums are all that must be kept.
-3. For an equal version, the chance that an e-value ever reaches PROOF is at most
-   1 / PROOF (Ville's inequality). One begins in each period, so that a long good past
-   does not hide a new fault.
+1. Calls of the same few seconds form a *stratum*. Suppose that a version fails at most
+   TOLERATED times as often as the others. Then each failure in a stratum belongs to
+   that version with a probability of at most q, which follows from the numbers of
+   calls. So a fault that hits all versions is blamed on none of them, even while their
+   shares of the calls change.
+2. If the version fails t times as often as tolerated, the likelihood of a stratum is
+   higher by the factor t ** own failures / (1 + q * (t - 1)) ** all failures. The
+   e-value is the product of these factors over the strata, averaged over several values
+   of t. Using the mean of q for all strata can only lower the product (Jensen's
+   inequality), so only a few sums must be stored.
+3. If the version is as good as the others, the probability that an e-value ever reaches
+   PROOF is at most 1 / PROOF (Ville's inequality). A new e-value starts in each period,
+   so that a long good past does not hide a new fault.
 
-"Good" needs its own proof: a confidence interval must rule out a large difference.
-Slow calls are judged like failures. Latencies are samples with weights, so they count
-by their effective number (Kish).
+"Good" needs its own proof: a confidence interval must rule out a large difference. Slow
+calls are judged like failures. Latencies are weighted samples, so they count by Kish's
+effective sample size.
 
-All of this takes calls to be independent. Those of one key, or of one instance, are
-not. So ``outliers`` finds the few groups of calls that fail more than the rest.
+All of this assumes that calls are independent. The calls of one routing key, or to one
+instance, are not. So ``outliers`` finds the few groups of calls that fail more than the
+rest.
 """
 
 from collections.abc import Iterable
@@ -30,33 +33,36 @@ from heapq import nlargest
 from math import hypot, log, log1p, sqrt
 from typing import NamedTuple
 
-# The e-value that proves a version worse, and the one that keeps it from being good.
+# The e-value that proves a version worse, and the lower e-value that keeps it from
+# being judged good.
 PROOF, SUSPICION = 10_000.0, 50.0
 TOLERATED = 1.2
 FACTORS = (1.5, 2.0, 4.0, 10.0, 50.0, 1_000.0)
-# The fewest calls, of the version and of the others, that can prove a difference.
+# To be proven worse, a version needs at least this many calls, and so do the other
+# versions together.
 MIN_CALLS_WORSE = 20
-# The standard deviations of the confidence interval.
+# The half-width of the confidence interval, in standard deviations.
 Z = 2.0
-# The group of the calls without a key. It is never an outlier.
+# The group number for calls without a routing key. This group is never an outlier.
 NO_GROUP = -1
 
-# The calls of each group, and how many of them were bad.
+# Maps a group (of routing keys, instances or time) to its calls and its bad calls.
 Groups = dict[int, tuple[float, float]]
 
 
 class Evidence(NamedTuple):
-    """The calls of one version beside those of the others. All fields are sums."""
+    """The calls of one version and of all other versions. All fields are sums."""
 
     calls: float = 0.0
     bad: float = 0.0
     other_calls: float = 0.0
     other_bad: float = 0.0
-    # How many of all bad calls would fall on a version that is just tolerated.
+    # How many of all bad calls would be expected at this version, if it failed exactly
+    # TOLERATED times as often as the others.
     expected: float = 0.0
 
     def plus(self, other: Evidence) -> Evidence:
-        """Return the evidence of both."""
+        """Return the sum of this evidence and ``other``."""
         return Evidence(*[a + b for a, b in zip(self, other, strict=True)])
 
     @property
@@ -66,13 +72,17 @@ class Evidence(NamedTuple):
 
     @property
     def other_share(self) -> float:
-        """The same for the other versions together."""
+        """The share of the other versions' calls that are bad."""
         return min(1.0, self.other_bad / self.other_calls) if self.other_calls else 0.0
 
     def scaled(
         self, own: tuple[float, float] = (1, 1), others: tuple[float, float] = (1, 1)
     ) -> Evidence:
-        """Keep such parts of each side's calls and bad calls; see ``kept_parts``."""
+        """Return the evidence with only a fraction of each side's calls.
+
+        ``own`` and ``others`` each give the fraction of all calls to keep, and the
+        fraction of the bad calls; see ``kept_parts``.
+        """
         if not (own[0] and others[0]):
             return NO_EVIDENCE
         bad, other_bad = self.bad * own[1], self.other_bad * others[1]
@@ -94,12 +104,12 @@ def stratum(calls: float, bad: float, other_calls: float, other_bad: float) -> E
 
 
 def together(each: Iterable[Evidence]) -> Evidence:
-    """Return the evidence of several times."""
+    """Return the sum of the evidence from several time spans."""
     return Evidence(*map(sum, zip(NO_EVIDENCE, *each, strict=True)))
 
 
 def reaches(found: Evidence, e_value: float, margin: float) -> bool:
-    """True if the version is worse by the margin, and its e-value is so large."""
+    """True if the version is worse by ``margin``, with at least this e-value."""
     return (
         min(found.calls, found.other_calls) >= MIN_CALLS_WORSE
         and found.share - found.other_share >= margin
@@ -110,7 +120,8 @@ def reaches(found: Evidence, e_value: float, margin: float) -> bool:
 def _has_e_value(found: Evidence, e_value: float) -> bool:
     bad = found.bad + found.other_bad
     chance = found.expected / (bad or 1)
-    # The largest term alone is a lower bound of the average, and cannot overflow.
+    # The e-value is an average over FACTORS. Use only its largest term, which gives a
+    # lower bound and cannot overflow.
     best = max(found.bad * log(t) - bad * log1p(chance * (t - 1)) for t in FACTORS)
     return best >= log(e_value * len(FACTORS))
 
@@ -133,21 +144,28 @@ def _wilson(share: float, calls: float, z: float) -> float:
 
 
 def worst(groups: Groups, count: int) -> list[int]:
-    """Return the groups whose bad calls exceed the average the most."""
+    """Return up to ``count`` groups with the most bad calls above the average."""
     calls, bad = _sum(groups)
     named = [group for group in groups if group != NO_GROUP and groups[group][1]]
     return nlargest(count, named, lambda g: groups[g][1] - groups[g][0] * bad / calls)
 
 
 def outliers(groups: Groups, most: int) -> list[int]:
-    """Return the groups that clearly do worse than the rest: up to a quarter of all."""
+    """Return the groups that clearly do worse than the rest.
+
+    The result has at most ``most`` groups, and at most a quarter of all groups (or
+    one).
+    """
     suspects = worst(groups, min(most, max(1, len(groups) // 4)))
     rest = _sum(groups, suspects)
     return [g for g in suspects if _has_e_value(stratum(*groups[g], *rest), SUSPICION)]
 
 
 def kept_parts(groups: Groups, left_out: list[int]) -> tuple[float, float]:
-    """Return the parts of the calls, and of the bad ones, without some groups."""
+    """Return which fractions of all calls and of the bad calls remain.
+
+    These are the calls outside the groups in ``left_out``.
+    """
     (calls, bad), (kept, kept_bad) = _sum(groups), _sum(groups, left_out)
     return (kept / calls, kept_bad / bad) if bad else (1.0, 1.0)
 

@@ -1,15 +1,22 @@
-"""Tells whether a version does worse than the others of its service. Pure.
+"""Decides whether a version does worse than its service's other versions. No I/O.
 
-1. It is worse if one measure proves that, since any period. A key keeps its version, so
-   the proof must hold without the keys that stand out, and without the worst key. A
-   short burst proves nothing either, as its calls have one cause.
-2. It is good if no measure suggests that it is worse, and the calls of the present step
-   rule out a large difference. Instances of the others that stand out do not count.
-   Nor do one or two of its own keys, if the service failed about as often without it.
-3. An older version is judged only by its failures, and only by lasting ones. Versions
-   that have long run side by side may do different work, and any instance can crash.
-4. Breakers may leave a failing old version too few calls for a comparison. Then a
-   canary is good if hardly any of its own calls is bad.
+A *measure* is one way in which a call can be bad, and a *period* holds up to a minute
+of calls (see ``measures``). A *key* is a routing key.
+
+1. A version is worse if one measure proves that, over the calls from any period until
+   now. A key always goes to the same version, so the proof must still hold without the
+   keys that fail unusually often, and without the single worst key. A short burst of
+   failures proves nothing either, as its calls have one common cause.
+2. A version is good if no measure suggests that it is worse, and the calls of the
+   release's current step rule out a large difference. Unusually bad instances of the
+   other versions are left out of this comparison. So are one or two unusually bad keys
+   of the version itself, if the service failed about as often before the version got
+   them.
+3. A version that is not new is judged only by its failures, and only if they last.
+   Versions that have run side by side for long may do different work, and any instance
+   can crash.
+4. If an old version fails, breakers may leave it too few calls for a comparison. A
+   canary then counts as good if hardly any of its own calls are bad.
 """
 
 from collections import defaultdict
@@ -52,31 +59,43 @@ from registry.routing.canaries.verdicts.measures import (
 from registry.selection.results import GROUPS
 from registry.wire.traffic import VersionVerdict
 
-# The fewest calls, of the version and of the others, for "good".
+# To be judged good, a version needs at least this many calls, and so do the other
+# versions together.
 MIN_CALLS_GOOD = 100
-# "Good" rules out so many more bad calls than the others have, plus half of theirs.
-# The upper bound is for failures. Other bad calls can be usual, so theirs is doubled.
+# For "good", the version's share of bad calls may exceed the other versions' share by
+# less than GOOD_MARGIN plus half of their share. For failures, this margin is capped at
+# MAX_GOOD_MARGIN. Other kinds of bad calls can be normal, so their cap is twice that.
 GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
-# A good version may have so many keys that stand out.
+# A version can still be judged good if at most this many of its routing keys fail
+# unusually often.
 EXCUSED_KEYS = 2
-# A key with this share of the others' keyed calls stands for many users.
+# A routing key that has this share of the other versions' keyed calls probably
+# represents many users, so its failures are not excused.
 CROWD_SHARE = 0.25
-# Any process pauses now and then. Slow calls, or a burst of failures, must add up to
-# more than this time. Beyond a minute it grows with the square root, as chance does.
+# Any process pauses now and then. So slow calls, or a burst of failures, count only if
+# they amount to more lost time than this. Over more than a minute, this allowance grows
+# with the square root of the time, as random variation does.
 PAUSE_MS = 3_000
-# A little more load also makes some calls slow. Below this, that only raises doubt.
+# To prove a version worse, its share of slow calls must exceed that of the others by
+# this margin, as a little more load also slows some calls. A smaller difference only
+# delays a good verdict.
 SLOW_PROOF_MARGIN = 0.075
-# One burst falls into so many groups of ``Period.by_time``.
+# One burst of failures covers at most this many time slots of ``Period.by_time``.
 BURST_SLOTS = 2
-# While a version warms up and is slow, this share of its calls may run out of time.
+# While a version is warming up and slow, some of its calls may time out. So its share
+# of bad calls may then exceed that of the others by this margin.
 COLD_MARGIN = 0.25
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
-# For rule 4: the canary's calls in a step, and the others' failures in the release.
+# The thresholds for a canary that fixes a broken version (rule 4 above): the fewest
+# calls of the canary in the current step, and the least number and share of failed
+# calls of the other versions in the release.
 MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
-# The failed calls of an instance that is killed fall into so many calendar minutes.
+# The failed calls of an instance that is killed are spread over at most this many
+# calendar minutes.
 CRASH_MINUTES = 2
-# Finding outliers is slow, so longer times are tested in strides of so many periods.
+# Finding outliers is slow. So time spans of more than this many periods are tested only
+# at multiples of this number.
 STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
@@ -105,8 +124,9 @@ def judge(
 ) -> Judgement:
     """Judge one version by its periods, oldest first.
 
-    With ``step_ms``, only the calls of that step make it good. ``before`` has the calls
-    of the other versions just before the release.
+    ``step_ms`` is the start time of the release's current step. If it is given, only
+    the calls of that step can make the version good. ``before`` has the calls of the
+    other versions just before the release.
     """
     total = total_of(p.counts[version] for p in periods if version in p.counts)
     since_ms = periods[0].since_ms if periods else None
@@ -146,13 +166,15 @@ def judge(
 def _scope(
     total: Totals, speed: list[Series], seen: set[Measure]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return what was compared, and a sentence on each thing that could not be."""
+    """Return what was compared, and a sentence for each thing that was not."""
     compared, missing = ["failures"], []
     if speed and total.calls:
         answered = max(1, total.calls - total.errors - total.given_up)
         if total.without_status < answered:
             compared += ["given-up calls", "4xx answers"]
-        elif GIVEN_UP in seen:  # Otherwise the callers may be unable to report them.
+        # If no call was reported as given up, the callers may be unable to report such
+        # calls.
+        elif GIVEN_UP in seen:
             compared.append("given-up calls")
         if part := total.without_status / answered:
             some = f" for {_pct(part)} of the calls" if part < 1 else ""
@@ -167,7 +189,11 @@ def _scope(
 
 
 def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
-    """Describe the longest time that reaches an e-value; empty if none does."""
+    """Describe the evidence that the version is worse; "" if there is not enough.
+
+    Each time span from some period until now is tested. The text covers the longest
+    span that reaches ``e_value``.
+    """
     measure, text = series.measure, ""
     sums = list(_since_each(series))
     if not any(reaches(found, e_value, measure.margin) for _, found in sums):
@@ -190,7 +216,10 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         pauses = _in_pauses(rests[0], span_ms)
         if measure.percentile and is_proof and pauses < 1:
             continue
-        # A breaker cuts off the good calls after a burst, so a proof needs more room.
+        # If a short burst could explain the bad calls, test again without the worst
+        # time slots. A proof needs twice the allowance for pauses, because a breaker
+        # ejects the instance after a burst, and so its good calls afterwards are
+        # missing.
         if pauses < 1 + is_proof:
             rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
         if all(reaches(rest, e_value, margin) for rest in rests):
@@ -201,13 +230,17 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
 
 
 def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
-    """Leave out the groups that stand out, and at least so many of the worst."""
+    """Drop the outlier groups, and always the ``fewest`` worst groups."""
     left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
     return found.scaled(kept_parts(groups, list(left_out)))
 
 
 def _in_pauses(found: Evidence, span_ms: int) -> float:
-    """Return its surplus of bad calls; 1 is as much as pauses can explain."""
+    """Return the version's excess of bad calls, relative to what pauses explain.
+
+    A result of 1 means that ordinary pauses of a process (PAUSE_MS) can just explain
+    the excess.
+    """
     lost_ms = (found.share - found.other_share) * span_ms
     return lost_ms / PAUSE_MS / sqrt(max(1, span_ms / 60_000))
 
@@ -249,7 +282,10 @@ def _without_proof(
 
 
 def _as_fix(failures: Series, step_ms: int) -> str:
-    """Describe a version that works while the others fail; empty if it is not so."""
+    """Return the reason why a canary is good although the old versions are broken.
+
+    This is rule 4 of the module's docstring. Returns "" if the rule does not apply.
+    """
     found = _sum(_of_step(failures, step_ms))
     if min(found.calls, found.other_calls) >= MIN_CALLS_GOOD:
         return ""
@@ -274,18 +310,24 @@ def _as_fix(failures: Series, step_ms: int) -> str:
 
 
 def _doubt(series: Series, step_ms: int | None) -> str:
-    """Say why the calls of a step do not rule out a large difference, if so."""
+    """Return why a step's calls cannot rule out that the version is much worse.
+
+    Returns "" if they do rule it out.
+    """
     step, measure = _of_step(series, step_ms), series.measure
     found, own = _sum(step), _excused(series, step_ms)
     if not _is_close(found.scaled(own), measure):
         return f"{_figures(series, found)}, so it may still be worse"
-    # Instances also stand out if breakers have cut off the rest during a shared outage.
-    # So the version's own calls of such a time are left out here.
+    # Some of the other versions' instances can also look like outliers after an outage
+    # of all versions, in which breakers ejected the rest. So leave out this version's
+    # calls from the time slots in which the other versions did unusually badly.
     slots, other_slots = _groups(step, lambda period: period.by_time)
     calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
     _, instances = _groups(step, lambda period: period.by_instance)
     _, keys = _groups(step, lambda period: period.by_key)
-    # A sick instance and a failing key together could hide a bad version.
+    # Compare again without the other versions' worst instances, and then also without
+    # their worst keys. A sick instance and a failing key together could hide a bad
+    # version.
     rest, names = calm, []
     for name, groups, most in (
         ("instances", instances, GROUPS),
@@ -294,7 +336,9 @@ def _doubt(series: Series, step_ms: int | None) -> str:
         if calm.calls and (left_out := outliers(groups, most)):
             rest = rest.scaled(others=kept_parts(groups, left_out))
             names.append(name)
-            # Keys differ by chance, so only calls without one prove a small difference.
+            # The versions get different routing keys, which fail at different rates by
+            # chance. So a small difference counts as proof only if the calls have no
+            # keys.
             is_worse = not keys and reaches(rest, PROOF, measure.margin)
             if is_worse or not _is_close(rest, measure):
                 which = " and ".join(names)
@@ -304,13 +348,18 @@ def _doubt(series: Series, step_ms: int | None) -> str:
 
 
 def _doubt_of_speed(step: Series, now_ms: int) -> str:
-    """Like ``_doubt``. Reports may have few latencies, so it needs a visible excess."""
+    """Return why the version may still be slower than the others, or "".
+
+    Reports may include few latencies. So unlike ``_doubt``, this raises a doubt only if
+    the version really has more slow calls.
+    """
     if _sum(_warm(step)).calls >= MIN_CALLS_GOOD:
         step = _warm(step)
     elif hint := _proof(step, now_ms, SUSPICION):
         return f"{hint}, but it may still be warming up"
     found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
-    # Without a bound, no difference could be large enough if many calls are slow.
+    # Cap the allowance for the other versions' slow calls. If many calls are slow, no
+    # difference could otherwise be large enough.
     usual = min(found.other_share / 2, SLOW.margin)
     if (
         found.share - found.other_share >= margin / 2
@@ -326,10 +375,12 @@ def _is_close(found: Evidence, measure: Measure) -> bool:
 
 
 def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
-    """Return the parts of a step's calls that count without the keys that stand out.
+    """Return which fractions of a step's calls and bad calls count for the version.
 
-    A key that fails everywhere has failed before this step, too. So if the service as a
-    whole now has many more bad calls, the version may have broken that key.
+    The calls of one or two routing keys that fail unusually often are left out, as such
+    a key may fail at every version. But then it would also have failed before this
+    step. So if the whole service now has many more bad calls than before, the version
+    may have broken that key, and all calls count.
     """
     step = _of_step(series, step_ms)
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
@@ -347,8 +398,9 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
 def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
     """True if the service has many more bad calls than the other versions ever had.
 
-    A key that has been with the version since the first step shows only in this way
-    that it worked before. Without earlier calls, a heavy key is therefore not excused.
+    For a routing key that has gone to this version since the first step, this is the
+    only way to see that the key worked before. So if no earlier calls are known, the
+    failures of a busy key are not excused.
     """
     found = _sum(step)
     if step_ms is None or not found.calls:
@@ -362,7 +414,10 @@ def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
 
 
 def _is_crowd(key: int, others: Groups) -> bool:
-    """True if a key is busy and well at the others, like a load balancer's address."""
+    """True if a routing key is busy and works well at the other versions.
+
+    Such a key probably represents many users, as a load balancer's address does.
+    """
     keyed = sum([calls for group, (calls, _) in others.items() if group != NO_GROUP])
     is_busy = key in others and others[key][0] >= CROWD_SHARE * keyed
     return is_busy and key not in outliers(others, GROUPS)
@@ -375,7 +430,7 @@ def _overall(found: Evidence) -> float:
 def _groups(
     series: Series, table_of: Callable[[Period], Table]
 ) -> tuple[Groups, Groups]:
-    """Return the groups of the version, and those of the others."""
+    """Sum up one table of the periods by group: for the version, and for the others."""
     own: Groups = {}
     others: Groups = {}
     for period, _ in series.each:
@@ -387,7 +442,10 @@ def _groups(
 
 
 def _latest(series: Series) -> tuple[int, int]:
-    """Return its last calls and errors, also if no other version had calls then."""
+    """Return the version's numbers of calls and errors in its latest periods.
+
+    These include calls from times when no other version had calls.
+    """
     calls = errors = 0
     for period, _ in reversed(series.each):
         if calls < MIN_CALLS_WORSE and (own := period.counts.get(series.version)):
@@ -412,7 +470,7 @@ def _of_step(series: Series, step_ms: int | None) -> Series:
 
 
 def _without_crash(series: Series) -> Series:
-    """Leave out its worst minutes."""
+    """Return the series without the version's worst minutes, which may be a crash."""
     excess: dict[int, float] = defaultdict(float)
     for period, found in series.each:
         excess[period.minute] += found.bad - found.expected

@@ -1,4 +1,4 @@
-"""The ways in which a call can be bad, and the evidence for each in a period. Pure."""
+"""The ways in which a call can be bad (*measures*), and the evidence for each."""
 
 from array import array
 from collections.abc import Iterable, Sequence
@@ -22,49 +22,57 @@ from registry.routing.traffic.latencies import (
 )
 from registry.state.catalog.commands import TryCounts, VersionTries
 
-# A call is slow if it exceeds a percentile of the others by this factor and this time.
+# A call counts as slow if it exceeds a percentile of the other versions' latencies both
+# by this factor and by this many ms.
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
-# A period with so many timed calls of the others has a limit of its own.
+# A period gets its own latency limit for slow calls if the other versions have at least
+# this many calls with a latency in it.
 MIN_CALLS_LIMIT = 100
-# The others get faster as each step takes load from them. So the limit of the first
-# step still holds, up to this factor.
+# The other versions get faster as each step of a release takes load from them, which
+# would lower the limit for slow calls. So the first step's limit still applies, up to
+# this multiple of the current limit.
 RELIEF = 1.5
-# The calls of so much time form a group, so that short bursts of failures stand out.
+# The length of the time slots by which calls are grouped, to detect short bursts of
+# failures.
 SLOT_MS = 4_000
 
 
 class Measure(NamedTuple):
     """One way in which versions are compared."""
 
-    # Its place in a ``Row``.
+    # The index of this measure's count in a ``Row``.
     column: int
-    # Completes "3 % of its calls".
+    # The words that follow "3 % of its calls" in a verdict, such as "failed".
     text: str
-    # A smaller difference in the share of such calls does not matter.
+    # The smallest difference in the share of bad calls that matters.
     margin: float
-    # For slow calls: the percentile of the others from which the limit follows.
+    # For measures of speed: the percentile of the other versions' latencies from which
+    # the limit for slow calls is derived.
     percentile: float = 0.0
 
 
 FAILED = Measure(1, "failed", 0.005)
-# These two include the failures, so a version may answer 400 where others answer 500.
+# The next two measures include the failures. So a version is not worse for returning
+# 400 where the other versions return 500.
 GIVEN_UP = Measure(2, "failed or were given up", 0.01)
 REFUSED = Measure(3, "failed or got a 4xx answer", 0.01)
 SLOW = Measure(4, "took longer than {:,.0f} ms", 0.05, 0.9)
-# A slow instance among the others raises their 90th percentile, but not this one.
+# This measure uses the 30th percentile, because a single slow instance among the other
+# versions can raise their 90th percentile.
 MOSTLY_SLOW = Measure(5, SLOW.text, 0.4, 0.3)
 OF_RESULTS, OF_SPEED = (FAILED, GIVEN_UP, REFUSED), (SLOW, MOSTLY_SLOW)
 
-# The calls of one group, and how many of them are bad by each measure.
+# The counts of one group of calls: all calls, and then the bad calls by each measure.
 Row = Sequence[float]
-# By version and group.
+# Maps a version, and then a group's number, to the group's counts.
 Table = dict[str, dict[int, Row]]
 
 
 class Totals(TryCounts):
-    """The first tries of a version. ``latencies`` also has those of the retries."""
+    """The counts of a version's first tries. ``latencies`` also includes retries."""
 
-    # See ``VersionCounts`` and ``VersionTries``.
+    # ``squares`` is as in ``VersionCounts``, and ``without_status`` as in
+    # ``VersionTries``.
     squares: float = 0.0
     without_status: int = 0
 
@@ -82,11 +90,12 @@ class Period:
 
     minute: int
     step_ms: int
-    # The versions that have just started instances, and may be slow for that.
+    # The versions that have just started instances, and so may still be slow.
     cold: frozenset[str]
     since_ms: int = 0
     counts: dict[str, Totals] = field(default_factory=dict)
-    # By version and measure. For GIVEN_UP and REFUSED, only what they add to FAILED.
+    # The evidence for each version and measure. The entries for GIVEN_UP and REFUSED
+    # leave out the failures, which are in the entry for FAILED.
     strata: dict[tuple[str, Measure], Evidence] = field(default_factory=dict)
     by_key: Table = field(default_factory=dict)
     by_instance: Table = field(default_factory=dict)
@@ -99,16 +108,18 @@ class Series(NamedTuple):
     version: str
     measure: Measure
     each: list[tuple[Period, Evidence]]
-    # From when a call was slow in the last period.
+    # The latency above which a call counted as slow in the last period.
     limit_ms: float = 0.0
-    # The least difference that matters while the version warms up.
+    # While the version warms up: the smallest difference in the share of bad calls that
+    # matters.
     cold_margin: float = 0.0
-    # The others' calls just before the release; None if the measure is not known there.
+    # The other versions' calls just before the release. None if this measure was not
+    # recorded for those calls.
     before: Evidence | None = None
 
 
 def total_of(each: Iterable[Totals]) -> Totals:
-    """Return the sum."""
+    """Return the sum of several totals."""
     total = Totals()
     for counts in each:
         total.add(counts)
@@ -123,7 +134,10 @@ def others_in(periods: Iterable[Period], version: str) -> Totals:
 def with_stratum(
     strata: dict[tuple[str, Measure], Evidence], calls: dict[str, TryCounts]
 ) -> dict[tuple[str, Measure], Evidence]:
-    """Return ``Period.strata`` with the calls that versions had at the same time."""
+    """Return a copy of ``Period.strata`` with one more stratum added.
+
+    ``calls`` holds each version's calls from the same few seconds.
+    """
     found, every = dict(strata), TryCounts()
     for own in calls.values():
         add_kinds(every, own)
@@ -143,7 +157,10 @@ def with_stratum(
 def results_of(
     version: str, measure: Measure, periods: Sequence[Period], before: Totals
 ) -> Series:
-    """Return the evidence by one of ``OF_RESULTS``. ``before`` lacks 4xx answers."""
+    """Return a version's evidence by one of the measures in ``OF_RESULTS``.
+
+    ``before`` has the calls from before the release. It has no count of 4xx responses.
+    """
     each = []
     for period in periods:
         found = period.strata.get((version, FAILED), NO_EVIDENCE)
@@ -156,10 +173,10 @@ def results_of(
 
 
 def speed_of(version: str, periods: Sequence[Period]) -> list[Series]:
-    """Return the evidence by each of ``OF_SPEED``.
+    """Return a version's evidence by each of the measures in ``OF_SPEED``.
 
-    A period with enough calls has a limit of its own. Otherwise one minute in which all
-    versions were slow would raise the limit for the whole release.
+    A period with enough calls gets its own latency limit for slow calls. Otherwise one
+    minute in which all versions were slow would raise the limit for the whole release.
     """
     pairs = [(period, others_in([period], version)) for period in periods]
     overall, found = total_of(others for _, others in pairs), []
@@ -180,7 +197,8 @@ def speed_of(version: str, periods: Sequence[Period]) -> list[Series]:
 
 
 def _slow_calls(own: Totals, others: Totals, limit_ms: float) -> Evidence:
-    # Failing is often quick. A version that works where others fail is not slow.
+    # Failed calls are often fast. So if the other versions fail more often, count their
+    # extra failures as slow calls. Otherwise a version that works would look slow.
     mended = max(0.0, _refused_share(others) - _refused_share(own))
     share = _slow_share(own.latencies, limit_ms)
     other_share = min(1.0, _slow_share(others.latencies, limit_ms) + mended)
@@ -198,7 +216,7 @@ def _limit_ms(others: Totals, measure: Measure) -> float:
 
 
 def _timed(counts: Totals) -> float:
-    """Return the effective number of the latencies."""
+    """Return the effective sample size (Kish) of the weighted latencies."""
     return sum(counts.latencies.values()) ** 2 / counts.squares if counts.squares else 0
 
 
@@ -209,7 +227,7 @@ def _slow_share(latencies: Latencies, limit_ms: float) -> float:
 
 
 def add_round(period: Period, tries: VersionTries, at_ms: int) -> None:
-    """Add the calls of one round by their time, and by their instances."""
+    """Add one batch of calls to a period's tables by time slot and by instance."""
     slot = {at_ms // SLOT_MS: _row(tries.total, ())}
     _add_rows(period.by_time.setdefault(tries.version, {}), slot)
     rows = {group: _row(one, ()) for group, one in tries.by_instance.items()}
@@ -217,7 +235,10 @@ def add_round(period: Period, tries: VersionTries, at_ms: int) -> None:
 
 
 def add_keys(period: Period, tries: VersionTries, own: Totals, others: Totals) -> None:
-    """Add the calls of one round by their keys. ``others`` sets the limits."""
+    """Add one batch of calls to a period's table by routing key.
+
+    The latency limits for slow calls are derived from ``others``.
+    """
     limits_ms = [_limit_ms(others, measure) for measure in OF_SPEED]
     rows = {group: _row(one, limits_ms) for group, one in tries.by_key.items()}
     columns = zip(_row(own, limits_ms), *rows.values(), strict=True)
@@ -240,7 +261,7 @@ def _add_rows(total: dict[int, Row], rows: dict[int, Row]) -> None:
 
 
 def add_groups(total: Groups, rows: dict[int, Row], measure: Measure) -> None:
-    """Add the rows of a table, by one measure."""
+    """Add each group's calls, and its bad calls by ``measure``, to ``total``."""
     for group, row in rows.items():
         calls, bad = total.get(group, (0.0, 0.0))
         total[group] = calls + row[0], bad + row[measure.column]
