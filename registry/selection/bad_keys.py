@@ -1,14 +1,16 @@
 """Keeps a single failing routing key from getting its instance ejected.
 
-All calls with one key may go to the same instance, so the other instances cannot show
-that the key would fail there, too. After an ejection, the key would move on and get the
-next instance ejected. For a call without a key, callers pass a falsy value.
+All calls with one key may go to the same instance, so a comparison with the other
+instances cannot show that the key would fail everywhere. After an ejection, the key
+would move on and get the next instance ejected. For a call without a key, callers pass
+a falsy value.
 """
 
 import math
 from collections.abc import Hashable
 
-# How long the success of another key shows that an instance or a service works.
+# For this long after a success with another routing key, an instance or a service
+# counts as working.
 WORKS_FOR_S = 30.0
 
 
@@ -27,7 +29,7 @@ class _Successes:
         self._passed_s = now_s
 
     def others_work(self, key: Hashable, now_s: float) -> bool:
-        """True if another key has succeeded lately."""
+        """True if a call with another routing key has succeeded lately."""
         passed_s = self._other_passed_s if key == self._passed else self._passed_s
         return now_s - passed_s < WORKS_FOR_S
 
@@ -43,8 +45,8 @@ class ServiceKeys(_Successes):
 
     def __init__(self) -> None:
         super().__init__()
-        # The last key that has failed twice in a row, and the instance where it first
-        # did.
+        # The last routing key that has failed twice in a row, and the instance at which
+        # that first happened.
         self._key: Hashable = None
         self._first_at = 0
         self._failed_s, self._has_moved = -math.inf, False
@@ -77,7 +79,10 @@ class BadKeys(_Successes):
         self._service.passed(key, now_s)
 
     def excuses(self, key: Hashable, now_s: float) -> bool:
-        """Note a failure. True if the same key fails again, while others work."""
+        """Record a failure. Return True if the key is to blame, not the instance.
+
+        That is the case if the same key has failed again, while other keys work.
+        """
         is_again, self._failed = key == self._failed, key
         return (bool(key) and is_again) and (
             self._service.fails_everywhere(key, id(self), now_s)

@@ -1,9 +1,10 @@
-"""Chooses one instance from a group, and alternates in case that one fails.
+"""Chooses one instance from a group, and fallbacks in case the call fails.
 
-The policy's choice may be excluded by the caller, or skipped because this replica saw
-it fail before the cluster has ejected it. Then the policy chooses again. With a routing
-key, each further try uses a key derived from the original, so that every replica
-arrives at the same next instance.
+The caller may have excluded the instance that the balancing policy chooses. Or this
+replica may skip the instance, because it has seen calls to it fail and the cluster has
+not ejected it yet. Then the balancing policy chooses again. With a routing key, each
+further try uses a key derived from the original, so that every replica arrives at the
+same next instance.
 """
 
 from collections.abc import Callable, Iterator
@@ -17,7 +18,8 @@ from registry.selection.destinations import Destination, Group
 from registry.selection.pools import PickPool, ServicePools
 from registry.state.catalog.commands import Key
 
-# How often a policy chooses again, before the least loaded instance is taken.
+# How often the balancing policy may choose again after an excluded or skipped instance.
+# After that, the least loaded allowed instance is taken.
 TRIES = 8
 # The policies that need a routing key.
 NEED_KEYS = frozenset(n for n, make in POLICIES.items() if make(lambda: 0.0).needs_key)
@@ -38,7 +40,10 @@ class Choice(msgspec.Struct, frozen=True, gc=False):
 
 
 class Chooser:
-    """Chooses instances. ``is_skipped`` is True for one that just failed here."""
+    """Chooses instances from groups.
+
+    ``is_skipped(key)`` returns True for an instance whose calls have just failed here.
+    """
 
     def __init__(
         self, random: Callable[[], float], is_skipped: Callable[[Key], bool]
@@ -100,7 +105,9 @@ class Chooser:
     ) -> int | None:
         balancer, pool = service.balancer(side, policy)
         if excluded and excluded.issuperset(pool.ids):
-            return None  # Return early, so that the balancer uses up no turns.
+            # All are excluded. Return early, so that the balancer's rotation does not
+            # advance.
+            return None
         load = service.load
         if not take_skipped:
             place = balancer.pick(pool, key=key, load=load)
@@ -115,8 +122,8 @@ class Chooser:
             )
 
         if take_skipped:
-            # Bypass the policy, because the earlier tries have already used up whole
-            # rounds of its turns.
+            # Bypass the balancer, because the earlier tries have already advanced it
+            # through whole rotations.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
         for number in range(TRIES):
@@ -130,10 +137,11 @@ class Chooser:
     def alternates(
         self, choice: Choice, key: str, count: int, excluded: frozenset[str]
     ) -> tuple[Instance, ...]:
-        """Return other instances that may take the call, the same zone side first.
+        """Return up to ``count`` other instances that may take the call.
 
-        This uses up no turns of the policy, because the number of alternates must not
-        change the next pick.
+        If the call stays in the caller's zone, that zone's instances come first, and
+        otherwise those of the other zones. This does not advance the balancer's
+        rotation, because the number of alternates must not change the next pick.
         """
         taken = {_address_of(choice.instance)}
         found: list[Instance] = []
@@ -181,7 +189,7 @@ def _least_loaded(
     load: Callable[[str], int],
     is_allowed: Callable[[int], bool],
 ) -> int | None:
-    """Return the allowed place with the least load for its weight."""
+    """Return the index of the allowed candidate with the least load for its weight."""
     best, least = None, 0.0
     count = len(pool.candidates)
     for offset in range(count):

@@ -28,8 +28,9 @@ class Defaults(NamedTuple):
     def parse(cls, header: str) -> Self:
         """Read the header, which replicas before 0.6.0 do not send.
 
-        Those replicas do not send a policy's ``mode`` either. The mode may forbid
-        ejections, so without the header a caller ejects nothing by itself.
+        Those replicas do not send a policy's ``mode`` either. That unknown mode may
+        forbid ejections, so without the header a caller does not eject any instance by
+        itself.
         """
         fields = dict(part.strip().partition("=")[::2] for part in header.split(","))
         strategy = fields.get("strategy", USUAL.strategy)

@@ -1,8 +1,8 @@
-"""Decides where a call goes, for picks, the library, xDS, states and commands.
+"""Decides where a call goes. Picks, the library, xDS, states and the CLI use this.
 
 ``destinations`` yields the possible destinations for a kind of call, in this order. The
-first that is not empty takes all such calls. The later ones serve a caller that cannot
-use the first one's instances.
+first destination that is not empty takes all such calls. The later destinations are for
+a caller that cannot use any of its instances.
 
     1. READY      the service, and then each service of its policy's failover
     2. HELD_BACK  in the same order: versions that their own datacenter has retired
@@ -12,15 +12,16 @@ A destination divides its calls into shares by a split. A share goes to its own 
 instances, or to the split's next group if its own is empty. A group prefers the
 caller's zone.
 
-A link's failover needs no destination, as its stand-ins are in the service's view. For
-a policy's failover, these rules hold:
+There are two kinds of failover. A failover by a datacenter link needs no destination,
+as the remote instances are listed as part of the service itself. For the failover
+services that a policy names, these rules hold:
 
 - A failover service follows its own policy, but its own failover is ignored.
 - A release of the local service also splits the calls that fail over to the same
   service in another datacenter.
 - Calls for the leader stay in this datacenter, as each datacenter has its own leader.
-- A remote instance is left out if the service uses its address here, because the call
-  would arrive at our instance.
+- A remote instance is left out if the service uses the same address in this
+  datacenter, because the call would arrive at the local instance.
 
 Nothing is computed before it is needed, and a ``Callee`` caches the results. Threads
 may share a ``Callee``: at worst, two of them compute the same result.
@@ -54,14 +55,15 @@ from registry.state.catalog.records import ServiceView, is_forced_open
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import plain_name
 
-# How many destinations one service caches. At this number, the cache is cleared.
+# The most destinations that one service caches. At this limit, the cache is cleared.
 MAX_KEPT = 192
 # The reasons why an instance is left out, other than its status and its breaker's
 # state.
 SUBSET, FILTER, WEIGHT, ZONE = "subset", "filter", "weight", "zone"
 HELD_BACK, REMOTE, SHARED_ADDRESS = "held_back", "remote", "shared_address"
 
-# Stands for every zone without instances, as callers can invent any number of zones.
+# One placeholder for all zones without instances. It keeps the cache small, as callers
+# can invent any number of zones.
 _EMPTY_ZONE = "\0"
 
 Addresses = Collection[tuple[str, int]]
@@ -115,8 +117,8 @@ class Rank(IntEnum):
     """The kinds of instances that may get a call, the preferred kind first."""
 
     READY = 0
-    # Instances of weight 0, if there are also instances with a weight. Otherwise they
-    # are READY.
+    # Instances of weight 0, in a group that also has instances with a positive weight.
+    # If all have weight 0, they are READY.
     RESERVE = 1
     HELD_BACK = 2
     CUT_OFF = 3
@@ -133,7 +135,8 @@ class Group(Struct, frozen=True, eq=False, gc=False):
     # True if the group includes ejected instances.
     is_panic: bool
     risk: Risk
-    # The instances in the caller's zone and the others; empty unless both have some.
+    # The instances in the caller's zone, and those in other zones. Both are empty
+    # unless each would have an instance.
     near: tuple[Instance, ...] = ()
     far: tuple[Instance, ...] = ()
     # The fraction of the calls that stays in ``near``.
@@ -148,7 +151,8 @@ class _Origin(Struct, frozen=True, gc=False):
     shared: frozenset[tuple[str, int]] = frozenset()
 
 
-# These two origins have no service name, so any number of services can share the
+# The origins that leave out no remote instance (_DIRECT), and all remote instances
+# (_LOCAL). They have no service name, so any number of services can share the
 # destinations that are cached for them.
 _DIRECT, _LOCAL = _Origin(), _Origin(stays_local=True)
 
@@ -172,7 +176,7 @@ class Destination(Struct, eq=False):
 
     @property
     def is_empty(self) -> bool:
-        """True if it has no instance, for any share."""
+        """True if no share of the split has an instance here."""
         return self.first_group(0) is None
 
     def groups(self, share: int) -> Iterator[Group]:
@@ -189,7 +193,10 @@ class Destination(Struct, eq=False):
         return self._first_groups[share]
 
     def group(self, share: int, rank: Rank | None = None) -> Group | None:
-        """Return a share's own group. The first call scans all instances."""
+        """Return the group of a share's own instances; None if it has no instance.
+
+        The result is cached. Computing it scans all instances.
+        """
         key = (share, rank or self.rank)
         if key not in self._groups:
             self._groups[key] = self._build_group(*key)
@@ -202,16 +209,17 @@ class Destination(Struct, eq=False):
         return self.view.preferring(lambda i: not self._mismatch(i, share)).instances
 
     def trial_share(self, instance: Instance, share: int, key: str) -> int | None:
-        """Return the share in which a half-open instance may get a call as a trial.
+        """Return the share of the split in which a half-open instance gets this call.
 
-        A call without a key could have been drawn for any share above 0 %. Otherwise a
-        small canary would wait long for its trial calls.
+        Returns None if the call cannot be the instance's trial call. A call without a
+        routing key may use any share above 0 %, not only the share that was drawn for
+        it. Otherwise a small canary would wait long for its trial calls.
         """
         shares = [share] if key else [share, *self.split.in_use]
         return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why none of these shares prefers an instance, or '' if one does."""
+        """Return why an instance gets no calls from these shares; '' if it does."""
         if instance.status is not Status.HEALTHY:
             return instance.status.value
         mismatch = SUBSET
@@ -281,7 +289,8 @@ class Destination(Struct, eq=False):
         is_panic = any(i.is_ejected for i in chosen if i.breaker is not None)
         risk = Risk.RETIRED if rank is Rank.HELD_BACK else self.split.risk(share)
         fields = (self._key, share, rank), share, tuple(chosen), is_panic, risk
-        # In panic, the caller's zone cannot serve its calls alone.
+        # In panic mode (ejected instances are in use), ignore the caller's zone, as it
+        # cannot serve its calls alone.
         zone = "" if is_panic else self.zone
         near = tuple([i for i in chosen if i.registration.zone == zone]) if zone else ()
         if len(near) in (0, len(chosen)):
@@ -317,8 +326,9 @@ def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instan
     if rank is Rank.CUT_OFF:
         return [] if left else ejected
     is_few = 0 < 100 * len(left) <= (len(left) + len(ejected)) * panic_pct
-    # No panic mode with stand-ins, since they are there to replace the ejected
-    # instances.
+    # Ejected instances are used again (panic mode) if too few instances are left. That
+    # does not apply with stand-ins from another datacenter, which are there to replace
+    # the ejected instances.
     return left + ejected if is_few and not left[0].registration.datacenter else left
 
 
@@ -334,10 +344,11 @@ class Callee:
         uses_reserve: bool = False,
         former: Callee | None = None,
     ) -> None:
-        """With ``uses_reserve``, weight 0 also gets calls that exclude all others.
+        """Set up a service whose destinations are computed on demand.
 
-        ``former`` is the same service before a change. Its route table is reused if the
-        routes are unchanged.
+        With ``uses_reserve``, instances of weight 0 get a call if its caller has
+        excluded all other instances. ``former`` is the same service before a change.
+        Its route table is reused if the routes are unchanged.
         """
         self.name, self.view, self.policy = name, view, policy
         self._uses_reserve = uses_reserve
@@ -347,8 +358,8 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
-        # A cache for ``origin_for``, by failover service: the two input sets, and the
-        # result.
+        # A cache for ``origin_for``. It maps a failover service to that service's
+        # remote addresses, the vacated addresses, and the result for those two sets.
         self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
@@ -363,7 +374,7 @@ class Callee:
         return frozenset([(r.host, r.port) for r in every if r.datacenter])
 
     def origin_for(self, other: Callee, vacated: Addresses) -> _Origin:
-        """Return what a failover to another service must leave out."""
+        """Return which remote instances a failover to ``other`` must leave out."""
         if not (theirs := other._remote_addresses):
             return _DIRECT
         kept = self._origins.get(other.name)
@@ -405,13 +416,14 @@ class Callee:
         rank: Rank = Rank.READY,
         origin: _Origin = _DIRECT,
     ) -> Destination:
-        """Return one of the ``destinations``; with the defaults, the first."""
+        """Return one destination of a call. The defaults give the first destination."""
         split = split or (self.split_for(call) if self.policy.routes else UNROUTED)
         zone = call.zone and self._zone_for(call.zone)
         key = (split.number, call.filters, zone, rank, origin.name, origin.stays_local)
         found = self.kept.get(key)
         if found and found.split.route is split.route and found._origin == origin:
-            # Makes the next comparison an instant identity check.
+            # Store this equal object, so that the next comparison is a fast identity
+            # check.
             found._origin = origin
             return found
         if len(self.kept) >= MAX_KEPT:
@@ -438,8 +450,9 @@ def destinations(
     """Yield the destinations of a kind of call in order, also the empty ones.
 
     ``find`` returns a service of the policy's failover, if it is known. ``vacated``
-    holds the addresses that the service has left by a failure or during a drain. If all
-    destinations are empty, ``reason`` of the first one says why.
+    holds the addresses of the service's former instances that ended by a failure or
+    during a drain. If all destinations are empty, the first destination's ``reason``
+    says why.
     """
     yield (first := service.destination(call))
     yield from destinations_after(first, service, call, find, vacated)

@@ -7,8 +7,8 @@ unknown.
 Callers also give up because they are impatient, or because the whole service is
 overloaded. Ejecting instances would make both cases worse. So a call has *hung* only if
 it waited far longer than the caller's successful calls take. With a tight timeout, no
-call ever waits that long. So a call has also hung if only other instances still
-succeed, or if no instance succeeds any more.
+call ever waits that long. So a call also counts as hung if only calls to other
+instances still succeed, or if no calls succeed any more.
 """
 
 import re
@@ -17,11 +17,12 @@ from collections import deque
 from registry.selection.results import GIVEN_UP_MS
 
 SUCCESSES = 16
-# A wait is "far longer" if it reaches either multiple: of the median success, or of the
-# slowest success.
+# A given-up call counts as hung if it waited TIMES_MEDIAN times as long as the median
+# successful call, or TIMES_SLOWEST times as long as the slowest successful call.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# This multiple of the slowest success suffices if only other instances succeed. In an
-# overload, successes would come closer than that to the timeout.
+# If only calls to other instances succeed, a call already counts as hung after this
+# multiple of the slowest successful call. If the whole service were overloaded, the
+# successful calls would take nearly as long as the timeout.
 TIMES_TIGHT = 1.25
 # The shortest wait that can count as hung if no other instance has succeeded.
 ALONE_S = 1.0
@@ -43,12 +44,15 @@ def without_ids(path: str) -> str:
 
 
 def overdue_after_s(longest_s: float) -> float:
-    """Return when a call is overdue, if the usual calls take up to this time."""
+    """Return the wait after which a call is overdue.
+
+    ``longest_s`` is the longest time that the service's calls usually take.
+    """
     return MIN_OVERDUE_S + TIMES_SLOWEST * longest_s
 
 
 class HungCalls:
-    """The calls of one caller to one service."""
+    """Judges the waiting and given-up calls of one caller to one service."""
 
     __slots__ = ("_given_up", "_given_up_s", "_polls", "_successes")
 
@@ -57,7 +61,8 @@ class HungCalls:
         self._successes: deque[tuple[float, str, str]] = deque(maxlen=SUCCESSES)
         # The paths of the latest calls that were judged to be long polls.
         self._polls: deque[str] = deque(maxlen=SUCCESSES)
-        # The calls that were given up since the last success, and the first one's time.
+        # The number of calls that were given up since the last success, and when the
+        # first of them was given up.
         self._given_up, self._given_up_s = 0, 0.0
 
     def passed(self, instance: str, took_s: float, path: str = "") -> None:
@@ -76,7 +81,7 @@ class HungCalls:
         return is_long and not self.is_poll(path)
 
     def is_poll(self, path: str) -> bool:
-        """True if calls to this path were given up as long polls, and none passed."""
+        """True if calls to this path look like long polls, and none has succeeded."""
         return without_ids(path) in self._polls and not self._has_worked(path)
 
     def _has_worked(self, path: str) -> bool:

@@ -1,4 +1,4 @@
-"""Gives ``destinations`` its inputs from the catalog of a replica."""
+"""Calls ``destinations`` with services and policies from a replica's catalog."""
 
 from collections.abc import Iterator
 from functools import partial

@@ -1,22 +1,24 @@
 """Outlier detection: decides whether an instance fails more than its peers.
 
 The leader uses this rule for shared breakers, and each caller uses it for its own
-calls. The policy's thresholds make an instance a *suspect*. A suspect is *sick*, and
-gets ejected, unless one of two tests clears it:
+calls. An instance that reaches one of the policy's thresholds is a *suspect*, and the
+service's other instances are its *peers*. A suspect is *sick*, and gets ejected, unless
+one of two tests clears it:
 
 1. **Sources.** One reporter's consecutive failures do not count while most successes
-   come from other reporters. If the instance is sick, those will soon fail, too.
+   come from other reporters. If the instance is sick, their calls will soon fail, too.
 2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect's share must
    be twice as high, and unlikely to be chance. So a broken caller, path or dependency
    ejects no instance. But if one peer works while most fail, the fault is not common to
    all, and does not clear the suspect.
 
-An elected leader has no peers. It is sick only if most of its calls fail. If the next
-leader's calls fail, too, that leader is not ejected as long as any call succeeds.
+An instance that is its service's elected leader has no peers, and is sick only if most
+of its calls fail. If it is ejected and the next elected leader's calls also fail, that
+next leader is not ejected as long as any of its calls succeeds.
 
 We rejected comparing only the sliding windows, because old successes would hide a
-failure that has just begun at all instances. So each peer also has a failure share
-among its latest calls.
+failure that has just begun at all instances. So the comparison also uses each peer's
+share of failures among its latest few calls.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -28,23 +30,24 @@ from registry.selection.sliding_window import SlidingWindow
 from registry.state.catalog.causes.cause_texts import BreakerCause
 from registry.state.catalog.policies.policy import BreakerSettings
 
-# Callers of this rule pass a sample of at most this many peers.
+# An instance is compared with a sample of at most this many peers.
 MAX_PEERS = 32
 # A peer is *sound* if its share of bad calls is below this.
 SOUND_SHARE = 0.1
-# If the peers fail this share of calls, even a sound instance would rarely pass its
-# trial calls.
+# If the peers fail at least this share of their calls, a failed trial call is excused:
+# even a healthy instance would rarely pass its trial calls.
 FAILING_SHARE = 0.35
-# An outcome that is less likely than 1 in 10,000 is not attributed to chance.
+# A failure rate is not attributed to chance if its probability is below 1 in 10,000.
 SURPRISE = log(10_000)
 # A peer may have no failures only because it has had no calls. That explanation is
 # ruled out if its probability is below 1 in 100.
 IDLE_SURPRISE = log(100)
 # Failures are reported sooner than successes, so they can look consecutive when they
-# were not. A run of failures shorter than this therefore counts only if the suspect's
-# whole window is also twice as bad as its peers' windows.
+# were not. So a streak of fewer failures than this counts only if the instance's
+# failure rate over its whole window is also twice that of its peers.
 LONG_ROW = 20
-# All successes have been reported after this time. The library collects them for 5 s.
+# Every success is reported within this time. The client library batches successes for 5
+# s.
 REPORTED_S = 8.0
 # A peer's latest calls count for this long, even if its window is shorter.
 REMEMBERED_S = 300.0
@@ -64,19 +67,21 @@ class Peer(NamedTuple):
     is_unreachable: bool = False
     # The time of its last call.
     last_s: float = inf
-    # How many calls it gets for each call to the suspect, capped at 1.
+    # How many calls this peer gets for each call to the suspected instance, capped at
+    # 1.
     load: float = 1.0
 
 
-# Returns the peers. It is a function so that they are looked up only for a suspect.
+# Returns the peers. It is a function so that they are looked up only once an instance
+# has reached a threshold.
 Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whether an elected leader's failures are its own, or began before it led."""
+    """Whether a service's elected leader fails by itself, or inherited the fault."""
 
     OWN = "own"
-    # The previous leader was ejected just before, and that did not help.
+    # The service's previous leader was ejected just before, and the calls still fail.
     INHERITED = "inherited"
 
 
@@ -95,7 +100,11 @@ class _Suspicion(NamedTuple):
 
 
 def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
-    """Summarize a peer's calls. Its ``overdue`` running calls count as failed."""
+    """Summarize a peer's calls.
+
+    ``overdue`` is the number of its running calls that are overdue. They count as
+    failed.
+    """
     if now_s - window.last_s > REMEMBERED_S and not overdue:
         return Peer()
     total, in_a_row = window.total(now_s), window.consecutive + overdue
@@ -113,7 +122,8 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
 def compares(settings: BreakerSettings) -> bool:
     """True if suspects are compared with their peers, not only with thresholds.
 
-    They are not if the policy allows ejecting all instances, which a failover may need.
+    There is no comparison if the policy allows ejecting all instances, which may be
+    needed to trigger a failover.
     """
     may_eject_all = settings.max_ejection_pct == 100 and not settings.min_healthy
     return settings.compare and not may_eject_all
@@ -128,7 +138,7 @@ def reason_to_eject(
     overdue: int = 0,
     lead: Lead | None = None,
 ) -> str | None:
-    """Return why an instance is sick, in a few words; None if it is not."""
+    """Return in a few words why an instance must be ejected; None if it need not be."""
     for one in _suspicions(settings, window, now_s, overdue):
         if not compares(settings):
             is_sick = True
@@ -182,9 +192,9 @@ def _suspicions(
         yield _Suspicion(_Threshold.ERRORS, 1.0, count, limit)
     if every.calls + _ROUNDING < max(1, settings.min_calls):
         return
-    # Both rates must reach the limit. A single broken client can raise the rate over
-    # all calls. The fair rate limits each client's share, so it discounts a large
-    # client whose calls all pass.
+    # Both the plain rate and the fair rate, which caps the busiest client's weight,
+    # must reach the limit. The plain rate alone could be raised by a single broken
+    # client. The fair rate alone would discount a busy client whose calls all pass.
     fair = window.fair_total(now_s)
     failed = min(every.failures / every.calls, fair.failures / fair.calls)
     slow = min(every.slow / every.calls, fair.slow / fair.calls)
@@ -197,7 +207,11 @@ def _suspicions(
 
 
 def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer]:
-    """Ignore the failures of peers that had no call during a long run of failures."""
+    """Return the peers, with the failures of idle peers cleared.
+
+    A peer is idle if it has had no call during the suspect's long streak of failures.
+    Its old failures then no longer excuse the suspect.
+    """
     is_long = window.consecutive >= LONG_ROW
     since_s = min(window.row_began_s, window.last_s - REPORTED_S) if is_long else -inf
     return [one if one.last_s >= since_s else Peer(load=one.load) for one in peers]
@@ -213,7 +227,9 @@ def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
     shares = [peer.bad if is_slow else peer.failed for peer in peers]
     if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
-        # If a peer gets m bad calls on average, it gets none with probability e ** -m.
+        # A peer without bad calls shows that the fault is not common to all, unless it
+        # was only lucky. If m bad calls are expected, it gets none with probability e
+        # ** -m.
         expected = _working_load(peers, shares) * sum(counts) / len(counts)
         if expected >= IDLE_SURPRISE + log(len(peers)):
             return True
@@ -231,7 +247,7 @@ def _are_unreachable(peers: Sequence[Peer]) -> bool:
 def _working_load(
     peers: Sequence[Peer], shares: Sequence[tuple[float, float]]
 ) -> float:
-    """Return the highest load of a sound peer; 0 if there is none."""
+    """Return the highest ``load`` among the peers with few bad calls, or 0."""
     pairs = zip(peers, shares, strict=True)
     return max((p.load for p, share in pairs if max(share) < SOUND_SHARE), default=0.0)
 
@@ -239,7 +255,10 @@ def _working_load(
 def _mostly_fails(
     one: _Suspicion, window: SlidingWindow, now_s: float, lead: Lead
 ) -> bool:
-    """True if an elected leader is sick. Successes are reported later than failures."""
+    """True if a service's elected leader fails enough calls to be ejected.
+
+    This mostly waits for REPORTED_S, as successes are reported later than failures.
+    """
     every = window.total(now_s)
     if one.kind is _Threshold.CONNECT_ERRORS and every.calls > every.failures:
         return True
@@ -254,7 +273,10 @@ def _mostly_fails(
 
 
 def _usual(shares: Sequence[tuple[float, float]]) -> float:
-    """Return the peers' mean share in the window or lately, whichever is larger."""
+    """Return the peers' mean share of bad calls.
+
+    That is the mean over their windows or over their latest calls, whichever is larger.
+    """
     return max(map(sum, zip(*shares, strict=True))) / len(shares) if shares else 0.0
 
 

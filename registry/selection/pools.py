@@ -3,9 +3,9 @@
     ServicePools -> PickPool, one for each group of a destination
                         |-- near: the caller's zone, far: the other zones
 
-A pool is valid while the index of its service stays the same. A change of a status, a
-breaker or the policy changes that index, but a renewal does not. The balancers that
-pick from the pools live longer. They track instances by address, so their state
+A pool is valid while its service's log index stays the same. A change of a status, a
+breaker or the policy changes that index, but a lease renewal does not. The balancers
+that pick from the pools live longer. They track instances by address, so their state
 survives a change of pool.
 
 After each change, the pools must be rebuilt from all instances. During a rollout of a
@@ -34,13 +34,14 @@ from registry.state.catalog.records import instance_key, key_of
 MAX_OF_SERVICE = 64
 # The bounds on the number of balancers per service. A large service gets fewer.
 MAX_BALANCERS, LEAST_BALANCERS = 256, 8
-# Limits balancers times instances, since each balancer tracks every instance.
+# The most instances that all balancers of one service track together. Each balancer
+# tracks every instance, so this limits the number of balancers of a large service.
 MAX_REMEMBERED = 64_000
 # Up to this many instances, a service's pools are rebuilt after each change.
 SMALL = 200
-# A larger service's stale pools stay in use for this time per instance. Rebuilding
-# costs 2 to 15 us per instance, and a rollout of 10,000 instances must leave time for
-# other work.
+# A service with more than SMALL instances keeps using its stale pools for this time
+# multiplied by its number of instances. Rebuilding costs 2 to 15 us per instance, and a
+# rollout of 10,000 instances must leave time for other work.
 REST_S = 50e-6
 # How often the weights of instances in slow start are raised.
 WEIGHED_EACH_S = 1.0
@@ -52,7 +53,7 @@ _LEAST_WARMTH = 0.001
 class PickPool:
     """Some instances of a service with their weights.
 
-    Invariant: it is never empty, and an instance has the same place in all its tuples.
+    Invariant: it is never empty, and an instance has the same index in all its tuples.
     """
 
     __slots__ = (
@@ -89,9 +90,9 @@ class PickPool:
         self.balancers: dict[str, tuple[BalancingPolicy, Pool]] = {}
         # The candidates with their registered weights.
         self.nominal = self._pool([1.0] * len(self.instances))
-        # The candidates with their weights reduced by slow start, and with only the
-        # slow-start factor as their weight. Both are ``nominal`` while no instance is
-        # in slow start.
+        # ``effective`` has the candidates with their weights reduced by slow start. In
+        # ``effective_unweighted``, each weight is only the slow-start factor. Both are
+        # ``nominal`` while no instance is in slow start.
         self.effective = self.effective_unweighted = self.nominal
         # When each instance in slow start became available, by its index in the pool.
         self.since_s: dict[int, float] = {}
@@ -113,7 +114,10 @@ class PickPool:
         )
 
     def weigh(self, now_s: float, least: float) -> None:
-        """Raise the weights of instances in slow start, which begin at ``least``."""
+        """Recompute the weights of the instances in slow start.
+
+        ``least`` is the fraction of its weight with which an instance starts.
+        """
         shares = [1.0] * len(self.instances)
         for place, since_s in self.since_s.items():
             shares[place] = warmth(since_s, now_s, self.window_s, least)
@@ -137,7 +141,7 @@ def warmth(since_s: float, now_s: float, window_s: float, least: float) -> float
 
 
 def address_of(key: Key) -> str:
-    """Return the id of an instance within its service."""
+    """Return an instance's ``host:port``, which identifies it within its service."""
     return f"{key[1]}:{key[2]}"
 
 
@@ -171,8 +175,8 @@ class ServicePools:
         # then be checked with ``is_current``.
         self.is_stale = False
         self.rest_until_s = 0.0
-        # Whether this replica was skipping an instance at the last check, and the time
-        # of that check.
+        # Whether this replica was skipping any instance because of connect errors at
+        # the last check, and the time of that check.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
         # Whether any balancer has ever needed the results of calls.
         self.is_adaptive = False
@@ -199,12 +203,18 @@ class ServicePools:
         self.count(-size)
 
     def close(self) -> None:
-        """Stop reporting sizes. A pick in progress may still add pools."""
+        """Drop all pools, and stop calling ``resized``.
+
+        A pick in progress may still add pools, which must not be counted.
+        """
         self.clear()
         self._resized = lambda *_: None
 
     def count(self, more_candidates: int = 0) -> None:
-        """Report the current size. A destination without a pool counts as a pool."""
+        """Report the change in the numbers of pools and candidates to ``resized``.
+
+        A cached destination without a pool counts as one pool.
+        """
         before, self._count = self._count, max(len(self._pools), len(self.callee.kept))
         if more_candidates or self._count != before:
             self._resized(self._count - before, more_candidates)
@@ -268,7 +278,10 @@ class ServicePools:
         return pool
 
     def balancer(self, side: PickPool, policy: str) -> tuple[BalancingPolicy, Pool]:
-        """Return the balancer of a policy for a pool or one of its sides."""
+        """Return a balancing policy's balancer for a pool, and its candidates.
+
+        ``side`` is a whole pool, or its ``near`` or ``far`` part.
+        """
         found = side.balancers.get(policy)
         if found is not None:
             return found
@@ -305,7 +318,7 @@ class ServicePools:
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
-        # All balancers are dropped, as any single one may be in use by a pool.
+        # Drop all balancers at once, as any of them may still be cached in a pool.
         self._balancers.clear()
         for pool in self._pools.values():
             for side in filter(None, (pool, pool.near, pool.far)):

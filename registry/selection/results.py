@@ -9,7 +9,7 @@
 | given_up | a failure if it has hung; see ``hung_calls`` | bad |
 | ignored | nothing | nothing |
 
-For error ratios and pages, only "failed" is an error.
+For error ratios and alerts, only "failed" is an error.
 """
 
 from functools import lru_cache
@@ -24,7 +24,8 @@ PASSED = ("ok", "client_error")
 FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
 # A call that is cancelled sooner than this says nothing about its instance.
 GIVEN_UP_MS = 50.0
-# To compare versions, keys and instances are hashed into this many groups.
+# When versions are compared, routing keys and instances are each hashed into this many
+# groups.
 GROUPS = 32
 # The counts that one call adds to a breaker's window.
 OK, SLOW, ERROR = Counts(ok=1), Counts(ok=1, slow=1), Counts(errors=1, trailing=1)
@@ -42,7 +43,7 @@ def meaning_of(
     if outcome == "cancelled":
         return "given_up" if waited_ms >= GIVEN_UP_MS and not status else "ignored"
     if outcome not in ("success", "error"):
-        # Outcomes that only a newer version knows mean nothing.
+        # An outcome that only a newer version of the registry knows is ignored.
         is_known = outcome in ("timeout", "reset", "connect_error")
         return "failed" if is_known else "ignored"
     if status:
@@ -58,15 +59,18 @@ def meaning_of(
 
 
 def for_balancers(meaning: Meaning, status: int) -> Meaning:
-    """Return the meaning for balancers, which count ignored errors as refusals."""
+    """Return a call's meaning for load balancers.
+
+    They count an error status that the policy ignores as a client error.
+    """
     is_refusal = meaning == "ignored" and status >= FIRST_ERROR_STATUS
     return "client_error" if is_refusal else meaning
 
 
 def key_hash_of(key: object) -> int:
-    """Return a key's group, counted from 1, or 0 without a key.
+    """Hash a routing key into a group from 1 to GROUPS; return 0 if there is no key.
 
-    The group is independent of the key's side in any split.
+    The group is independent of which share of a traffic split the key goes to.
     """
     return 1 + int(_point_of(str(key)) * GROUPS / 100) if key else 0
 

@@ -23,7 +23,7 @@ NO_ANSWER = ("connect_error", "reset")
 
 
 def retry_rules(policy: Policy) -> Retry | None:
-    """Return a policy's rules for retries; None if callers keep their own."""
+    """Return a policy's retry rules; None if callers use their own rules."""
     return policy.retry if asks_for(policy, OptIn.RETRY) else None
 
 
@@ -34,7 +34,8 @@ def retried(rules: Retry | None, method: str) -> set[str]:
     on = set(rules.on)
     if rules.idempotent_only and method not in IDEMPOTENT_METHODS:
         return on.intersection(NOT_BEGUN)
-    # In Envoy, each of these two covers every connection that fails or breaks.
+    # In Envoy, both "5xx" and "reset" also cover every connection that fails or breaks.
+    # Do the same here.
     return on.union(NO_ANSWER) if on & {"5xx", "reset"} else on
 
 
@@ -47,7 +48,8 @@ def groups_to_try(
 ) -> Iterator[tuple[Destination, Group, bool]]:
     """Yield each destination and group to try, in order, with a flag.
 
-    The flag is True if an instance that an earlier try has reached may be tried again.
+    The flag is True if the group's instances may be tried again, even if an earlier try
+    of this call has already reached them.
     """
     passed: list[tuple[Destination, Group]] = []
     for at in found:
@@ -58,7 +60,8 @@ def groups_to_try(
             yield at, first, False
             yield from ((at, g, False) for g in at.groups(share) if g is not first)
             continue
-        if key and at.rank is Rank.READY:  # A key keeps its side of the split.
+        # A call with a routing key first retries within its own share of the split.
+        if key and at.rank is Rank.READY:
             yield from ((at, g, False) for g in at.groups(share) if g.share == share)
         for group in sorted(at.groups(share), key=lambda one: one.risk):
             yield from ((to, g, True) for to, g in passed if g.risk < group.risk)
@@ -67,9 +70,10 @@ def groups_to_try(
 
 
 class ExpectedRetries:
-    """Distinguishes retries from first tries that always exclude some address.
+    """Decides whether a pick that excludes an address is a retry.
 
-    After each bad call to an address, one pick that excludes it counts as a retry.
+    Some callers exclude an address on every pick, even on a first try. So after each
+    bad call to an address, only one pick that excludes the address counts as a retry.
     Threads need no lock: at worst, a race counts one try as the wrong kind.
     """
 

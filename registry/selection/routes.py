@@ -1,7 +1,7 @@
 """Finds the route of a call, and the share of its split.
 
-With a key, random choices depend on the key alone, so every replica and every client
-makes the same ones.
+For a call with a routing key, the share depends on that key alone, so every replica and
+every client chooses the same share.
 """
 
 from bisect import bisect_right
@@ -21,7 +21,7 @@ from registry.support.names.leader_tag import LEADER
 _POINTS = 100_000
 _unpack = Struct(">Q").unpack
 
-# The pseudo-share for remote instances whose versions a release does not name.
+# An extra share for remote instances whose versions the release's split does not name.
 UNNAMED = -1
 
 
@@ -57,14 +57,14 @@ class Split:
             one.version and replace(one, version="") == last for one in named
         )
         self.is_for_leader = all(LEADER in self.subsets[s].tags for s in self.in_use)
-        # The shares that get the calls of an empty share, in order. A release names
-        # only the versions in this datacenter, so other datacenters may run versions
-        # that it does not name.
+        # If a share has no instances, its calls go to the first of these shares that
+        # has some. A release names only the versions in this datacenter, so UNNAMED
+        # covers the further versions that other datacenters may run.
         unnamed = [UNNAMED] if self.is_release else []
         self.substitutes = (0, *unnamed, *range(1, len(self.subsets)))
 
     def draw(self, key: str, random: Callable[[], float]) -> int:
-        """Return the share of one call."""
+        """Choose a call's share of the split, by its routing key or at random."""
         if not self._borders:
             return 0
         point = self._point_of(key) if key else 100.0 * random()
@@ -83,8 +83,8 @@ class Split:
     def risk(self, share: int) -> Risk:
         """Estimate a share's risk from its size or position in the split.
 
-        A split does not say which share is the canary, so an old version next to
-        another version may be mistaken for one.
+        A split does not say which share is the canary, so an old version that shares
+        the calls with another version may be mistaken for a canary.
         """
         if share == UNNAMED:
             return Risk.PROVEN
@@ -113,7 +113,10 @@ class RouteTable:
         self.names = {name for match, _ in self._rows for name, _ in match}
 
     def split_for(self, attributes: Mapping[str, str]) -> Split:
-        """Return the split of the first route that fits; see ``attribute_name``."""
+        """Return the split of the first route that matches a call's attributes.
+
+        The attributes' names must be normalized with ``attribute_name``.
+        """
         for match, split in self._rows:
             for name, value in match:
                 if attributes.get(name) != value:
@@ -124,7 +127,11 @@ class RouteTable:
 
 
 def ordinary_split(routes: Sequence[Route]) -> Split:
-    """Return the split for calls that match no condition. Do not ``draw`` from it."""
+    """Return the split for calls that match no condition.
+
+    Do not call ``draw`` on the result: it lacks the service's name, and so would hash
+    routing keys differently.
+    """
     found = (Split("", n, route) for n, route in enumerate(routes) if not route.match)
     return next(found, UNROUTED)
 
@@ -141,9 +148,10 @@ def asks_for_leader(tags: Iterable[str]) -> bool:
 
 
 def points_of(service: str, purpose: bytes) -> Callable[[str], float]:
-    """Return a function from keys to points in [0, 100). It must never change.
+    """Return a function that hashes routing keys to points in [0, 100).
 
-    Points for different ``purpose``s (up to 16 bytes) are independent of each other.
+    The hash must never change, as all replicas and clients must agree on it. Points for
+    different values of ``purpose`` (up to 16 bytes) are independent of each other.
     """
     begun = blake2b(f"{service}\0".encode(), digest_size=8, person=purpose)
 

@@ -1,6 +1,6 @@
 """The share of a destination's calls that each version really gets.
 
-Instances in slow start count in full, and the caller's zone is not preferred.
+The calculation ignores slow start, and the preference for the caller's zone.
 """
 
 from collections import defaultdict
@@ -16,7 +16,7 @@ _IN_TURN = ("round_robin", "least_connections")
 def shares_of(destination: Destination | None, strategy: str) -> dict[str, float]:
     """Return percentages by version, which sum to 100. Empty without instances.
 
-    ``strategy`` is the balancing strategy for a policy that names none.
+    ``strategy`` is the load balancing strategy if the policy sets none.
     """
     if destination is None:
         return {}

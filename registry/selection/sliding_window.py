@@ -24,16 +24,18 @@ from registry.state.catalog.policies.policy import Window, WindowType
 MAX_REPORTERS = 16
 # The name under which all further reporters are counted together.
 OTHERS = "others"
-# The largest reporter counts for at most this share of all others' calls. With 1.0, a
-# reporter whose calls all fail would reach a failure rate of 50 % by itself.
+# In ``fair_total``, the busiest reporter's calls are scaled down to this fraction of
+# all other reporters' calls. With 1.0, a reporter whose calls all fail would reach a
+# failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
 # The decay factor of the moving averages: each new call keeps this share of the old
 # value.
 _KEPT = 0.75
-# Successes that happened before a run of failures are reported within this time of its
-# start.
+# Successes from before a streak of failures are reported within this time after the
+# streak began.
 LATE_S = 8.0
-# The end of a bucket may be rounded down to just before it.
+# Added to a bucket's end time, which floating-point rounding may put slightly too
+# early.
 _ROUNDING_S = 0.001
 
 
@@ -157,7 +159,7 @@ class SlidingWindow:
         return total
 
     def fair_total(self, now_s: float) -> Totals:
-        """Return the calls with the largest reporter scaled down to all others."""
+        """Return the totals, with the busiest reporter capped at the others' sum."""
         total, parts = self.total(now_s), self._by_reporter(now_s)
         if len(parts) < 2:
             return total
@@ -169,7 +171,10 @@ class SlidingWindow:
         return total
 
     def is_row_contradicted(self, now_s: float) -> bool:
-        """True if one reporter has the run of failures, and others most successes."""
+        """True if only one reporter is failing, while others have most successes.
+
+        The current streak of failures is then probably that reporter's own fault.
+        """
         if self.row_source is None:
             return False
         self._expire(now_s)
@@ -189,13 +194,14 @@ class SlidingWindow:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no reported call matters any more."""
+        """True if the window holds no calls, and no streak of failures is going on."""
         return not (self._buckets or self.consecutive or self.consecutive_connect)
 
     def ends_s(self) -> float | None:
         """Return when the window will be empty without further calls.
 
-        None if it is empty, or counts calls instead of time.
+        Returns None if the window is already empty, or is a count window, which never
+        expires.
         """
         window = self._window
         if not self._buckets or window.type is WindowType.COUNT:

@@ -1,4 +1,4 @@
-"""Whether an instance has the wanted tags."""
+"""Checks whether an instance has the tags that a caller asks for."""
 
 from collections.abc import Collection, Iterable
 

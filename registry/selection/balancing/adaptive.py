@@ -5,20 +5,20 @@
 The latency is Finagle's peak EWMA: it jumps to a higher value, and decays slowly. The
 cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 2015.
 
-Each pick draws three instances. The first draw follows the weights, and another
-instance takes its call only if it is much cheaper. Two kinds of instances look cheap
+Each pick draws three instances. The first is drawn by weight, and gets the call unless
+one of the other two (its *rivals*) is much cheaper. Two kinds of instances look cheap
 without being better, so ``_rivals`` leaves them out, unless the first draw clearly
 hangs, is slow or fails:
 
 - An instance that refuses calls at once has a low latency, and no calls in flight. A
   404 may be a normal response, so only a comparison with the other instances shows
-  whether there are too many.
+  whether an instance returns too many.
 - An instance with a low weight has had few calls. So it is idle, and has seen neither
   latency peaks nor errors.
 
-We rejected two draws, because two slow instances out of five would still get a tenth of
-the calls. We also rejected a fixed penalty for errors, which hides a slow instance if
-all instances have some errors.
+We rejected drawing only two instances, because two slow instances out of five would
+still get a tenth of the calls. We also rejected a fixed penalty for errors, which hides
+a slow instance if all instances have some errors.
 """
 
 from bisect import bisect_right
@@ -37,32 +37,34 @@ from registry.selection.balancing.policy import (
 DRAWS = 3
 # The time constant with which latencies and bad calls decay.
 FADE_S = 10.0
-# The first draw wins unless it costs more than this multiple of a rival.
+# The instance that was drawn first gets the call, unless its cost exceeds another drawn
+# instance's cost by more than this factor.
 TOLERANCE = 2.0
 # Added to each latency, so that smaller differences are ignored as noise.
 NOISE_S = 0.005
-# The first draw gets a trial call, whatever its cost, if it has had no result for this
-# time and for this many calls to other instances.
+# The instance that was drawn first gets a trial call, whatever its cost, if none of its
+# calls has been reported for this time and during this many calls to other instances.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
-# An untracked pick adds no known load, and its result may never be reported. So up to
-# this many such picks count as calls in flight, until the result of a later pick
-# arrives.
+# An untracked pick does not count in the load, and its result may never be reported. So
+# up to this many untracked picks per instance count as calls in flight, until the
+# result of a later pick arrives.
 MAX_UNREPORTED = 32
-# Costs decay only when results arrive. So all records are reset after this many further
-# picks without any result.
+# Costs decay only when results arrive. So all records are reset if this many picks
+# beyond MAX_UNREPORTED are made without any result.
 FORGOTTEN_AFTER = 100
 # The success rate is a moving average over about this many calls.
 RATE_CALLS = 16
-# The rate of bad calls is averaged over more calls. Otherwise a few unlucky calls would
-# override the weights.
+# The rate of bad calls is a moving average over about this many calls. With fewer, a
+# few unlucky calls would override the weights.
 BAD_RATE_CALLS = 32
-# A smaller difference between two rates is noise.
+# If two instances' rates of successes or of bad calls differ by less than this, the
+# difference is ignored as noise.
 RATE_NOISE = 0.2
 # The mean latency is taken over this many calls. With 8, one outlier would override the
 # weights.
 MEAN_CALLS = 16
-# An instance counts as silent once it lacks this many of the results that its weight
-# would predict.
+# An instance counts as silent, and so may hang, once this many results are missing that
+# its weight would lead us to expect.
 SILENT_AFTER = 8
 # Below this success rate, an instance refuses nearly all calls.
 MIN_RATE = 0.1
@@ -85,11 +87,15 @@ class _Record:
     bad_rate: float = 0.0
     # The latencies of the last calls.
     last_s: tuple[float, ...] = (0.0,)
-    # The times of the unreported picks.
+    # The times of the picks whose results have not been reported.
     picked_s: list[float] = field(default_factory=list)
 
     def is_worse_than(self, other: _Record) -> bool:
-        """True if it fails more than ``other``, or is far slower than its peak."""
+        """True if this instance fails more than ``other``, or is far slower.
+
+        The mean latency of this instance is compared with the peak latency of
+        ``other``.
+        """
         # Refusals are fast, so discount the speed that ``other`` gains by refusing more
         # calls.
         discount = 1 - max(0.0, self.success_rate - other.success_rate)
@@ -103,7 +109,8 @@ class _Record:
 class Adaptive(BalancingPolicy):
     """Draws three instances, and compares their costs.
 
-    It has no clock: its time is that of the last result.
+    It reads no clock, and uses the time of the last reported result as the current
+    time.
     """
 
     def __init__(self, random: Random) -> None:
@@ -170,7 +177,11 @@ class Adaptive(BalancingPolicy):
         return record
 
     def _rivals(self, pool: Pool, load: Load) -> Iterator[int]:
-        """Yield the rank of the first draw, then the ranks that may take its call."""
+        """Draw instances, and yield the ranks of those that compete for the call.
+
+        The first draw is always yielded first. The other draws follow if they may take
+        the call from it.
+        """
         ranks = self._draw(pool)
         yield ranks[0]
         first, *others = [self._record(pool.ids[rank]) for rank in ranks]
@@ -182,30 +193,33 @@ class Adaptive(BalancingPolicy):
         for rank, record in zip(ranks[1:], others, strict=True):
             id, size = pool.ids[rank], pool.weights[rank] / pool.weights[ranks[0]]
             if is_silent or first.is_worse_than(record):
-                # The first draw may only be busy, so a rival still needs some
-                # successes.
+                # The first draw looks bad, but may only be busy. So the other instance
+                # must still have some successes to take the call.
                 is_rival = record.success_rate >= min(least_rate, MIN_RATE)
             else:
                 is_rival = record.success_rate >= least_rate and (
                     size >= 1
-                    # The first draw has too much load for its weight.
+                    # A lighter instance competes if the first draw has too much load
+                    # for its weight.
                     or (calls + first.bad) * size > load(id) + record.bad + 1
-                    # Nearly equal weights must act like equal ones.
+                    # It also competes by chance, so that nearly equal weights behave
+                    # like equal weights.
                     or self._random() < size**3
                 )
             if is_rival:
                 yield rank
 
     def _is_silent(self, pool: Pool, rank: int) -> bool:
-        """True if the instance has open calls, and only the others have results."""
+        """True if an instance's picks get no results, while other instances' do."""
         record = self._record(pool.ids[rank])
         missed = (self._calls - record.at_call) * pool.weights[rank] / pool.sums[-1]
         return missed > SILENT_AFTER and bool(record.picked_s)
 
     def _begins_trial(self, record: _Record) -> bool:
-        """True if the instance is due for a trial call, which this begins.
+        """Begin a trial call if the instance is due for one, and return True if so.
 
-        A high cost would need minutes to decay. A good trial call resets it at once.
+        A high cost would need minutes to decay. A successful trial call resets it at
+        once.
         """
         is_due = (
             self._now_s - record.at_s >= TRIAL_AFTER_S
@@ -216,7 +230,7 @@ class Adaptive(BalancingPolicy):
         return is_due
 
     def _draw(self, pool: Pool) -> list[int]:
-        """Return distinct ranks."""
+        """Draw the ranks of up to DRAWS distinct instances, the first by weight."""
         count, point = len(pool.ids), self._random() * pool.sums[-1]
         ranks = [min(bisect_right(pool.sums, point), count - 1)]
         while len(ranks) < min(DRAWS, count):

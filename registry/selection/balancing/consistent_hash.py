@@ -6,7 +6,7 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
 
 
 class ConsistentHash(BalancingPolicy):
-    """Picks the owner of the key on the pool's ring (``ring``)."""
+    """Picks the instance that owns the routing key on the pool's hash ring."""
 
     needs_key: ClassVar[bool] = True
 

@@ -12,14 +12,16 @@ Entry = tuple[float, int, int]
 
 
 class LeastConnections(BalancingPolicy):
-    """Picks exactly, in amortised O(log n). Ties go to the least recently picked.
+    """Picks the least loaded instance, in amortised O(log n).
 
-    The policy is not notified when a load goes up, because a call begins after its
-    pick. So the load in an entry is either correct or too low, and the top entry is
-    verified before it is picked. ``released`` reports when a load goes down.
+    Ties go to the least recently picked instance.
 
-    Invariant: ``_entries`` has the valid entry of each rank. The heap has all of these
-    and some stale entries, at most ``SLACK`` per rank in total.
+    This object is not notified when a load goes up, because a call begins after its
+    pick. So the load in a heap entry is either correct or too low, and the top entry is
+    verified before it is picked. ``released`` is called when a load goes down.
+
+    Invariant: ``_entries`` has the valid entry of each candidate. The heap has all of
+    these and some stale entries, at most ``SLACK`` per candidate in total.
     """
 
     def __init__(self, random: Random) -> None:

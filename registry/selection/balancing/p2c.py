@@ -1,8 +1,8 @@
 """Picks the less loaded of two random instances. O(log n), without state.
 
 Mitzenmacher, "The power of two choices in randomized load balancing", 2001: the load is
-nearly as even as with the least loaded of all. And replicas that know only their own
-calls do not all choose the same instance.
+nearly as even as when picking the least loaded of all instances. And replicas that know
+only their own calls do not all choose the same instance.
 """
 
 from bisect import bisect_right
@@ -11,10 +11,10 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
 
 
 class PowerOfTwoChoices(BalancingPolicy):
-    """Draws two by weight, and picks the one with the smaller (load + 1) / weight.
+    """Draws two instances by weight, and picks the lower (load + 1) / weight.
 
-    If neither has a call in flight, which is always the case with untracked picks, it
-    picks the one that was drawn first. That way the picks follow the weights. The
+    If neither has a call in flight, which is always the case with untracked picks, the
+    instance that was drawn first is picked. That way the picks follow the weights. The
     formula alone would never pick the instance with the lower weight.
     """
 
@@ -24,7 +24,7 @@ class PowerOfTwoChoices(BalancingPolicy):
             return pool.places[0]
         total, last = sums[-1], count - 1
         first = min(bisect_right(sums, self._random() * total), last)
-        # The second is drawn from the others.
+        # Draw the second instance from the remaining instances.
         before = sums[first - 1] if first else 0.0
         weights = pool.weights
         drawn = self._random() * (total - weights[first])

@@ -2,16 +2,18 @@
 
 A policy object picks from the pools of one service, or one subset of it, as they
 change. Unrelated pools need separate policy objects, because each change of pool costs
-O(n log n) and the order of turns carries over. An object is used by one thread.
+O(n log n), and the rotation of one pool would carry over to the other. An object is
+used by one thread.
 
 All policies keep these rules (`tests/unit/registry/selection/balancing/contract.py`
 tests them):
 
-- A candidate without a positive, finite weight is never picked, unless all are like
-  that. Then all count the same.
+- A candidate without a positive, finite weight is never picked, unless no candidate has
+  such a weight. Then all count the same.
 - A pick takes O(1) or O(log n), except for the first one from a pool.
-- After a change of the pool, each candidate keeps its turn, by its id. So none is
-  picked twice in a round, and a new one is not flooded with calls.
+- After a change of the pool, each candidate (identified by its id) keeps its position
+  in the rotation. So no candidate is picked twice in one rotation, and a new candidate
+  is not flooded with calls.
 - Memory is bounded by the pool.
 - The same pools, loads, keys and random numbers give the same picks.
 """
@@ -28,7 +30,7 @@ from registry.selection.balancing.ring import Ring
 
 # The number of calls in flight to the candidate with this id.
 Load = Callable[[str], int]
-# Uniform in [0, 1).
+# Returns a uniform random number in [0, 1).
 Random = Callable[[], float]
 # The classification of a call's result; see ``selection.results``.
 Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
@@ -53,7 +55,7 @@ class Pool:
     """
 
     def __init__(self, candidates: Iterable[Candidate]) -> None:
-        """Raises ValueError if it would be empty, or have the same id twice."""
+        """Raises ValueError if there are no candidates, or two have the same id."""
         self.candidates = tuple(candidates)
         if not self.candidates:
             raise ValueError("a pool is never empty")
@@ -72,12 +74,12 @@ class Pool:
 
     @cached_property
     def ids(self) -> tuple[str, ...]:
-        """The id of each rank."""
+        """The ids of the candidates that can be picked, indexed by rank."""
         return tuple([self.candidates[place].id for place in self.places])
 
     @cached_property
     def weights(self) -> tuple[float, ...]:
-        """The weight of each rank, > 0."""
+        """The weights of the candidates that can be picked, by rank. All are > 0."""
         weights = tuple([self.candidates[place].weight for place in self.places])
         if 0.0 < weights[0] < math.inf:
             return weights
@@ -85,7 +87,7 @@ class Pool:
 
     @cached_property
     def ranks(self) -> dict[str, int]:
-        """The rank of each id."""
+        """Maps a candidate's id to its rank, which is its index in ``ids``."""
         return {id: rank for rank, id in enumerate(self.ids)}
 
     @cached_property
@@ -111,7 +113,7 @@ class BalancingPolicy(ABC):
 
     @abstractmethod
     def pick(self, pool: Pool, *, key: str, load: Load) -> int:
-        """Return the place of the candidate for the next call.
+        """Return the index in ``pool.candidates`` of the instance for the next call.
 
         ``load`` must not change during this method.
         """

@@ -1,12 +1,14 @@
 """The ring for consistent hashing: a key has the same owner on every replica.
 
 Multi-probe consistent hashing (Appleton, O'Reilly: "Multi-probe consistent hashing",
-2015): a key is hashed to several probes. It belongs to the id with the point that
-follows most closely after any of them. Two things differ from the paper:
+2015): a key is hashed to several probes. Each instance id has points on the ring, and
+the key belongs to the id whose point follows most closely after any probe. Two things
+differ from the paper:
 
 - **Several points for each id.** An id has 12 points, from one BLAKE2b digest, and a
-  key has 16 probes, from another. The table shows the keys of the fullest id, relative
-  to the mean (in brackets the worst of ten sets of ids), measured with 40,000 keys:
+  key has 16 probes, from another digest. The table shows how many keys the busiest id
+  gets, relative to the mean (in brackets the worst of ten sets of ids), measured with
+  40,000 keys:
 
   | | 20 ids | 2 ids |
   | --- | --- | --- |
@@ -17,8 +19,8 @@ follows most closely after any of them. Two things differ from the paper:
 - **Weights divide distances.** A key belongs to the id with the smallest distance /
   weight over all points and probes. That score depends only on the id, its weight and
   the key. So when an id is added or removed or changes its weight, keys move only from
-  it or to it. More points for more weight would have to be rounded, and weights
-  relative to the others would move unrelated keys.
+  it or to it. The alternative, more points for a higher weight, would need rounding,
+  and scaling the points by relative weight would move unrelated keys.
 
 Rejected: rendezvous hashing, which is exact but takes O(n) for each key; Maglev, where
 a change moves some unrelated keys; jump and anchor hashing, which need a common order.
@@ -30,8 +32,8 @@ from hashlib import blake2b
 from math import inf
 from struct import Struct
 
-# Points on the ring for each id. 16 would hardly be more even, and take a third longer
-# to sort.
+# The number of points on the ring for each id. With 16, the keys would hardly be spread
+# more evenly, and sorting would take a third longer.
 POINTS = 12
 # Probes per key. One digest holds this many 32-bit numbers.
 PROBES = 16
@@ -68,8 +70,9 @@ class Ring:
             points += [point + mark for point in _hashed(ids[rank], _points)]
         points.sort()
         self._is_even = min(weights) == max(weights)
-        # Repeat the first points after the end, so that the ring wraps around. Even
-        # weights need one point, and the weighted search needs all.
+        # Repeat the first points after the end, so that the ring wraps around. With
+        # equal weights only the first point is needed, but the weighted search may need
+        # all points.
         again = points[:1] if self._is_even else points
         self._points = [*points, *[point + _SIZE for point in again], inf]
         self._heaviest = max(weights)
@@ -78,11 +81,13 @@ class Ring:
 
     def owner(self, key: str) -> int:
         """Return the index of the id that a key belongs to."""
-        # As floats, since comparing floats with integers takes twice as long.
+        # Convert the probes to floats, as comparing floats with integers takes twice as
+        # long.
         probes, points = tuple(map(float, _hashed(key, _probes))), self._points
         gaps = [points[bisect_left(points, probe)] - probe for probe in probes]
         nearest = min(gaps)
-        # A probe is a whole number, so the difference keeps the fraction of the point.
+        # A probe is a whole number, so the distance keeps the point's fractional part,
+        # which encodes the id.
         number = int(nearest % 1.0 * MAX_IDS)
         if not self._is_even:
             number = self._weighted_owner(
@@ -114,7 +119,7 @@ class Ring:
 
 
 def _hashed(text: str, numbers: Struct) -> tuple[int, ...]:
-    """Return positions on the ring."""
+    """Hash a text to several positions on the ring."""
     # Keys from URLs may contain bytes that are not valid Unicode.
     data = text.encode("utf-8", "surrogatepass")
     return numbers.unpack(blake2b(data, digest_size=numbers.size).digest())

@@ -4,7 +4,7 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Ran
 
 
 class RoundRobin(BalancingPolicy):
-    """Ignores weights, except that candidates without any are left out.
+    """Picks candidates in turn. It ignores weights, but skips a weight of 0.
 
     Invariant: ``_next`` is a rank of ``_pool``.
     """
@@ -22,7 +22,11 @@ class RoundRobin(BalancingPolicy):
         return pool.places[rank]
 
     def _resumed(self, pool: Pool) -> int:
-        """Return the rank after the last pick, or the next one that remains."""
+        """Return the rank at which the rotation continues in a changed pool.
+
+        That is the candidate after the last pick. If the last pick has been removed, it
+        is the next candidate of the old pool that still exists.
+        """
         before = self._pool
         if before is None:
             return self._any_rank(pool)

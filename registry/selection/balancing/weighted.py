@@ -1,8 +1,9 @@
-"""Smooth weighted round robin: picks by weight, without runs. O(log n).
+"""Smooth weighted round robin: picks by weight, without bursts. O(log n).
 
-It picks the earliest deadline among the turns that have begun. In virtual time each
-pick takes one unit. A candidate with the share u has a turn every 1/u: its n-th turn
-begins at (n-1)/u, and its deadline is n/u.
+Time is virtual, and each pick takes one unit. A candidate with the share u of the total
+weight is picked once in each *turn*, a time span of length 1/u: its n-th turn begins at
+(n-1)/u, and has the deadline n/u. Among the candidates whose turn has begun, the one
+with the earliest deadline is picked.
 
     waiting --its turn begins (release)--> ready --the earliest deadline--> picked
        ^                                                                      |
@@ -17,7 +18,7 @@ candidate. nginx's smooth weighted round robin is about as even, but takes O(n).
 
 When the pool changes, each candidate keeps its progress within its turn. The candidates
 that stay share the surplus or deficit of those that left, as in EEVDF (Stoica et al.,
-1996), and a new one begins its first turn.
+1996), and a new candidate begins its first turn.
 """
 
 from heapq import heapify, heappop, heappush
@@ -27,19 +28,22 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Ran
 
 # Picks after which virtual time starts again at 0, as large floats lose precision.
 REBASED = 1 << 20
-# The longest turn in picks, so that sums of turns stay finite with any weights.
+# The longest interval between two picks of one candidate, counted in picks. The cap
+# keeps sums of these intervals finite with any weights.
 _LONGEST = 1e12
 _ROUNDING = 1e-6
 
 
 class Weighted(BalancingPolicy):
-    """Invariant: each number (an index of ``_ranks``) is in one of the heaps, once.
+    """Picks by weight, with the earliest deadline first.
 
-    ``_waiting`` is sorted by the start of the turn, ``_ready`` by its deadline.
+    Each candidate has a number, which is its index in ``_ranks``. Invariant: each
+    number is in exactly one of the two heaps, once. ``_waiting`` is ordered by the
+    start of the candidate's next turn, and ``_ready`` by that turn's deadline.
     """
 
     def __init__(self, random: Random, rebase_after: int = REBASED) -> None:
-        """``rebase_after``: picks until virtual time starts again at 0."""
+        """Virtual time starts again at 0 after ``rebase_after`` picks."""
         super().__init__(random)
         self._rebase_after = rebase_after
         self._pool: Pool | None = None
@@ -79,8 +83,9 @@ class Weighted(BalancingPolicy):
         total = pool.sums[-1]
         turns = [min(total / pool.weights[rank], _LONGEST) for rank in ranks]
         ahead = [kept.get(pool.ids[rank], 0.0) for rank in ranks]
-        # In total, the candidates must be neither ahead nor behind. Otherwise some
-        # would always be late.
+        # Shift all start times, so that the candidates together are neither ahead of
+        # their shares nor behind. Otherwise some candidates would always be picked
+        # late.
         surplus = sum(ahead)
         releases = [
             one * turn - surplus for one, turn in zip(ahead, turns, strict=True)
