@@ -66,8 +66,9 @@ __all__ = [
     "View",
 ]
 
-# The modules that define the public names. They are searched in this order, so the
-# first ones must not import aiohttp, and each comes before the modules that import it.
+# The modules that define the public names. They are imported in this order until one
+# has the name. So the first modules must not import aiohttp, and each module must come
+# before the modules that import it.
 _MODULES = (
     "errors",
     "instance",

@@ -68,9 +68,9 @@ class AsyncRegistry:
     >>> asyncio.run(main())
     (8080, True)
 
-    ``urls`` are the addresses of all replicas, or that of a load balancer in front of
-    them. By default they are read from ``SERVICE_REGISTRY_URL``, or else are
-    ``http://localhost:8100``.
+    ``urls`` are the addresses of all replicas, or the address of a load balancer in
+    front of them. By default they are read from ``SERVICE_REGISTRY_URL``, and if that
+    is not set, ``http://localhost:8100`` is used.
 
     A client belongs to the event loop in which it is first used. ``close`` ends
     everything that it has started; ``async with`` calls it.
@@ -95,23 +95,25 @@ class AsyncRegistry:
         - ``token``: default: the value of ``SERVICE_REGISTRY_TOKEN``, or the content of
           the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. The file may change while
           the client is used.
-        - ``tls``: for a client certificate. By default the authorities are those in the
-          file that ``SERVICE_REGISTRY_CA_FILE`` names, else those of the system.
+        - ``tls``: for a client certificate. By default the client trusts the
+          certificate authorities in the file that ``SERVICE_REGISTRY_CA_FILE`` names,
+          or else the system's.
         - ``caller``: the name under which the registry shows this client among the
           callers of a service; ``-`` hides the client. Default: the value of
           ``SERVICE_REGISTRY_CALLER``, or the service that the client or process has
           registered.
-        - ``cache_dir``: keep the lists and policies of ``call`` and ``watch``, and the
-          learned replicas, in this folder, so that the program can restart while no
-          given replica answers.
-        - ``cache_max_age_s``: how long after its last confirmation such a list is used.
+        - ``cache_dir``: a folder for the instance lists and policies of ``call`` and
+          ``watch``, and for the replica addresses learned from the cluster. With it,
+          the program can restart while none of ``urls`` responds.
+        - ``cache_max_age_s``: how long a cached list may be used after the registry
+          last confirmed it.
 
         Raises ValueError for a wrong argument or setting.
         """
         is_off()  # Fail early if SERVICE_REGISTRY_REGISTER has an invalid value.
         given = replica_urls(urls or os.environ.get(URL_SETTING) or DEFAULT_URL)
         authorization = Authorization(given, token)
-        # Settings often come as strings.
+        # Settings often arrive as strings, for example from the environment.
         self._timeout_s = timeout_s = float(timeout_s)
         self._caller = CallerName(caller)
         self._transport = HttpTransport(
@@ -163,7 +165,7 @@ class AsyncRegistry:
         await self.close()
 
     async def close(self) -> None:
-        """End the registrations of ``registered``, then all locks, and disconnect."""
+        """End all ``registered`` blocks, release all locks, and disconnect."""
         # All steps run, even if one of them is cancelled.
         async with AsyncExitStack() as steps:
             closer, self._closer = self._closer, None
@@ -180,7 +182,7 @@ class AsyncRegistry:
             await self.registrations.end_all()
 
     async def _close_views_and_reporter(self) -> None:
-        """Close both concurrently, as each may wait for a registry that is down."""
+        """Close views and reporter concurrently: each may wait during an outage."""
         last_report = in_background(self._reporter.close(), name="registry last report")
         try:
             await self._views.close()
@@ -212,23 +214,24 @@ class AsyncRegistry:
 
         The library sends the heartbeats, and registers again under the same id if the
         registry has lost the registration. At the end of the block, and on SIGTERM, the
-        instance leaves the list first. Then it has ``drain_s`` seconds to serve callers
-        with an older list. An exception that leaves the block is reported as a crash.
+        instance is first removed from the service's list. Then it has ``drain_s``
+        seconds to serve callers that still have an older list. An exception that leaves
+        the block is reported as a crash.
 
         - ``host``: default: the local address from which this machine reaches the
           registry.
         - ``details``: see ``registry.client.presence.claim.Details``.
 
         Raises Refused, for example for a wrong field. If no replica can be reached, the
-        block runs all the same, and the instance is listed as soon as one answers.
+        block runs anyway, and the instance is listed as soon as a replica responds.
         With ``SERVICE_REGISTRY_REGISTER=false`` the block runs, and nothing is sent.
         """
         keeper = await self.registrations.prepare(
             name, host=host, port=port, drain_s=drain_s, details=details
         )
         loop, within_s = asyncio.get_running_loop(), keeper.leaves_within_s
-        # Handle SIGTERM before registering, because the instance is listed before the
-        # response arrives.
+        # Install the SIGTERM handler before registering, because the instance is
+        # already listed before the registry's response arrives.
         with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
             await self.registrations.begin(keeper, is_ending=is_ending)
             try:
@@ -308,9 +311,9 @@ class AsyncRegistry:
         """Send a heartbeat for a registration.
 
         ``status`` can be ``healthy`` or ``unhealthy``, to report the health of the
-        service with a ``note``. With the id of a reported ``check`` it is the status of
-        that check, and can also be ``warning``. Raises UnknownServiceId if the
-        registration has ended; then register again.
+        service with a ``note``. If ``check`` is the id of a TTL check, ``status`` is
+        the status of that check, and can also be ``warning``. Raises UnknownServiceId
+        if the registration has ended; then register again.
         """
         if is_off():
             return
@@ -438,9 +441,10 @@ class AsyncRegistry:
 
     @asynccontextmanager
     async def made(self, name: str, **choice: Unpack[Choice]) -> AsyncIterator[Call]:
-        """Like ``call``, but yield the call: its ``instance`` and ``timeout_s``.
+        """Like ``call``, but yield a ``Call`` with ``instance`` and ``timeout_s``.
 
-        The block can also report a status, by ``Call.answered``.
+        The block can also report the HTTP status of the response, with
+        ``Call.answered``.
         """
         with self.calls.made(await self._callee(name, choice), **choice) as call:
             yield call
@@ -490,7 +494,7 @@ class AsyncRegistry:
 
 
 async def _release(holder: asyncio.Task[None]) -> None:
-    """End a task of ``keep_registered``, and wait until its instance has left."""
+    """Cancel a task of ``keep_registered``, and wait until it has deregistered."""
     if not holder.cancelling():
         holder.cancel()
     await asyncio.wait([holder])

@@ -17,7 +17,7 @@ CA_SETTING = "SERVICE_REGISTRY_CA_FILE"
 
 
 def ca_file() -> str:
-    """Return the file that ``--ca-file`` or the setting names; empty if none does."""
+    """Return the path from ``--ca-file`` or CA_SETTING, or "" if neither is set."""
     return file_name(file_options.given(CA_SETTING) or os.environ.get(CA_SETTING, ""))
 
 

@@ -73,7 +73,7 @@ _log = logging.getLogger("registry.client")
 
 
 class _Blocking[**P, T]:
-    """A method of AsyncRegistry that blocks until it is done."""
+    """Wraps an async method of AsyncRegistry as a blocking method of Registry."""
 
     def __init__(
         self, method: Callable[Concatenate[AsyncRegistry, P], Coroutine[Any, Any, T]]
@@ -130,7 +130,7 @@ class Registry:
         cache_dir: str | os.PathLike[str] = "",
         cache_max_age_s: float = MAX_AGE_S,
     ) -> None:
-        """Make a client; the arguments are those of AsyncRegistry."""
+        """Create a client. It takes the same arguments as AsyncRegistry."""
         self._new = functools.partial(
             AsyncRegistry,
             urls,
@@ -161,9 +161,9 @@ class Registry:
         self.close()
 
     def close(self) -> None:
-        """End the registrations of ``registered``, then all locks, and disconnect.
+        """End all ``registered`` blocks, release all locks, and disconnect.
 
-        At the end of the process, this is done for clients that are still open.
+        Clients that are still open when the process exits are closed automatically.
         """
         self._is_closed = True
         for deputy in self._deputies.copy():
@@ -206,10 +206,10 @@ class Registry:
     def _kept_apart(
         self, name: str, kept: Callable[..., AbstractContextManager[Keeper]]
     ) -> Iterator[Registered]:
-        """Keep a registration alive where uWSGI stops the client's own thread.
+        """Keep a registration alive under uWSGI, which stops the client's thread.
 
-        A child process sends the heartbeats. If that cannot start, a separate thread
-        that is never paused sends them.
+        A child process sends the heartbeats. If the child cannot be started, a separate
+        thread that is never paused sends them.
         """
         inner, loop = self._running()
         with ExitStack() as stack:
@@ -261,9 +261,9 @@ class Registry:
     ) -> AbstractContextManager[Lock]:
         """Hold a lock while the ``with`` block runs; see AsyncRegistry.lock.
 
-        A loss cannot interrupt the block. So call ``lock.check()`` before each step,
-        and sleep with ``lock.lost.wait(seconds)``. The end of the block raises LockLost
-        if the lock was lost.
+        The block cannot be interrupted when the lock is lost. So call ``lock.check()``
+        before each step, and sleep with ``lock.lost.wait(seconds)``. The end of the
+        block raises LockLost if the lock was lost.
 
         >>> with Registry(URLS) as registry, registry.lock("nightly") as lock:
         ...     lock.lost.is_set()
@@ -302,7 +302,7 @@ class Registry:
 
     @contextmanager
     def made(self, name: str, **choice: Unpack[Choice]) -> Iterator[Call]:
-        """Like ``call``, but the block can also report a status: ``Call.answered``."""
+        """Like ``call``, but yield a ``Call``, which can report an HTTP status."""
         inner, _ = self._running()
         view = inner.calls.known(name)
         if view is None:
@@ -312,7 +312,7 @@ class Registry:
             yield call
 
     def found(self, wanted: UrlName, wait_s: float = math.inf) -> tuple[Calls, View]:
-        """Return the view of a service that a URL names, for integrations."""
+        """Return ``Calls`` and the view of the service in a URL, for integrations."""
         inner, _ = self._running()
         view = inner.calls.found(wanted)
         if view is None:
@@ -321,9 +321,9 @@ class Registry:
         return inner.calls, view
 
     def _refresh(self, view: View) -> None:
-        """Read the list again if the loop's thread may have missed changes."""
+        """Read the instance list again if the loop's thread may have been paused."""
         if self._thread.may_stand_still and view.fresh_until_s < time.monotonic():
-            # Move the deadline first, so that other threads do not refresh too.
+            # Extend ``fresh_until_s`` first, so that only one thread refreshes.
             view.fresh_until_s = time.monotonic() + REFRESH_WITHIN_S
             with suppress(ClientClosed):  # A closed view keeps its last list.
                 self._run(lambda inner: inner.calls.refresh(view))
@@ -396,7 +396,8 @@ class BlockingView:
     def close(self) -> None:
         """Stop following the service. Loops over its changes end."""
         if self._pid == os.getpid():
-            with suppress(RuntimeError):  # The loop is closed, and so are its views.
+            # The loop is closed, which has closed the view already.
+            with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._view.close)
 
     @property
@@ -434,7 +435,7 @@ class BlockingView:
     def __iter__(self) -> Iterator[Change]:
         changes, pid = aiter(self._here()), os.getpid()
         while True:
-            if pid != os.getpid():  # The program has forked inside its loop.
+            if pid != os.getpid():  # The program has forked while iterating.
                 changes, pid = aiter(self._here()), os.getpid()
             try:
                 change = wait_for(self._loop, _next(changes))

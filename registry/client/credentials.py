@@ -17,7 +17,8 @@ from registry.client import file_options
 from registry.support.parsing.text_files import decode
 from registry.support.wording.redaction import redact_path
 
-# A token file holds one token and white space, so a larger file is the wrong one.
+# The most bytes that are read from a token file. It holds only one token and white
+# space, so a larger file is not a token file.
 MAX_FILE_BYTES = 16 * 1024
 # How long a token file may take to get a new secret after the old secret has expired.
 NEW_SECRET_S = 10.0
@@ -26,24 +27,28 @@ FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
 # Standard input passes a token into a container without a file in the container, and
 # without showing the token in the process list.
 _STDIN = "/dev/stdin"
-# Where shells put the pipe of `<(...)`, which is empty after the first read.
+# The paths that shells use for process substitution, `<(...)`. Such a pipe is empty
+# after the first read.
 _DESCRIPTORS = ("/dev/fd/", "/proc/self/fd/")
 _SAFE = "https:"
 _PREFIX = "srt_"
-# A file name of at least this length may really be a token.
+# A "file name" of at least this length may be a token given by mistake, so messages
+# redact it.
 LONG_CHARS = 24
-# Env files leave quotes around a token. No token contains any.
+# Quotes that env files may leave around a token. Tokens never contain these characters.
 _QUOTES = "\"'\u201c\u201d"
 
-# Each returns the header of a person's saved login for an address. The last one counts.
+# A stack of functions, of which only the last is used. Each takes a replica's address,
+# and returns the Authorization header of the user's saved login for that address.
 _saved_logins: list[Callable[[str], dict[str, str]]] = []
 
 
 @contextmanager
 def saved_login(header_for: Callable[[str], dict[str, str]]) -> Iterator[None]:
-    """Let the clients that are made in this block use a login, if they have no token.
+    """Let clients created in this block use a saved login if they have no token.
 
-    Only the command line calls this. A program's client never finds a saved login.
+    Only the command line calls this. A client in a user's program never uses a saved
+    login.
     """
     _saved_logins.append(header_for)
     try:
@@ -57,8 +62,8 @@ def authorization(token: str = "") -> dict[str, str]:
 
     The token is the argument, else the value of ``SERVICE_REGISTRY_TOKEN``, else the
     content of the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. A command's
-    ``--token-file`` comes before both variables. Raises ValueError if the token cannot
-    be used.
+    ``--token-file`` takes precedence over both variables. Raises ValueError if the
+    token cannot be used.
     """
     if token:
         return _header(token, "the token")
@@ -82,7 +87,10 @@ def is_from_descriptor() -> bool:
 
 
 def header_from(file: str, setting: str) -> dict[str, str]:
-    """Return the header with the token in a setting's file. Raises ValueError."""
+    """Return the Authorization header for the token in ``file``.
+
+    ``setting`` names the source of the path in error messages. Raises ValueError.
+    """
     return _header(_text(file, setting), f"{setting}: {file}")
 
 
@@ -102,8 +110,8 @@ class Authorization:
     ) -> None:
         """Read the token now, so that a mistake shows early. Raises ValueError.
 
-        If the token cannot be read and ``former``, an earlier Authorization, is given,
-        its last token is used instead of raising.
+        ``former`` is the Authorization that this one replaces, if any. If the token
+        cannot be read, the last token of ``former`` is used instead of raising.
         """
         logins = dict(map(without_login, urls))
         # The addresses without user and password, so that messages can show them
@@ -119,14 +127,15 @@ class Authorization:
                 raise
             self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
-        # The first addresses have got the token already, so withholding it from them
-        # protects nothing once an https address has been added.
+        # The http addresses from the first configuration. They have already received
+        # the token, so withholding it from them protects nothing if an https address is
+        # added later.
         plain = () if self._is_for_https else tuple(self.urls)
         self._first_plain: tuple[str, ...] = former._first_plain if former else plain
 
     @property
     def has_token(self) -> bool:
-        """True if a token was found at the last read of the settings, or a login."""
+        """True if the settings had a token when last read, or a login is saved."""
         return bool(self._last or self._saved_login)
 
     @property
@@ -135,7 +144,7 @@ class Authorization:
         return bool(self._logins)
 
     def is_withheld_from(self, url: str) -> bool:
-        """Tell if there is a token, but this address does not get it."""
+        """True if there is a token, but it must not be sent to this http address."""
         is_safe = url.lower().startswith(_SAFE) or url in self._logins
         is_safe = is_safe or url in self._first_plain
         return self._is_for_https and not is_safe and self.has_token
@@ -199,7 +208,7 @@ def without_login(url: str) -> tuple[str, dict[str, str]]:
 
 
 def file_name(setting: str) -> str:
-    """Return the path in a setting, without the quotes and ``~`` of env files."""
+    """Return the path in a setting, with quotes removed and ``~`` expanded."""
     name = setting.strip().strip(_QUOTES)
     with suppress(RuntimeError):  # The home directory cannot be found.
         return name and str(Path(name).expanduser())
@@ -207,9 +216,10 @@ def file_name(setting: str) -> str:
 
 
 def shown_name(name: str) -> str:
-    """Return the name of a file for a message, unless it may be a secret instead.
+    """Return a file name for a message; redact it if it may really be a secret.
 
-    Tokens of other software, such as a proxy, have no prefix to recognize them by.
+    The test is by length, because the tokens of other software, such as a proxy, have
+    no known prefix.
     """
     return name if len(name) < LONG_CHARS else redact_path(name)
 

@@ -1,9 +1,9 @@
-"""Decodes JSON leniently, as replicas may run another version. Pure.
+"""Decodes JSON leniently, as replicas may run another version.
 
 A field that is null, or of another type than expected, is converted if its meaning is
-clear, else it gets its default. So one odd field does not cost a client all instances
-of a service. Unknown fields are ignored. If nothing in a list can be read, that is an
-error: the list must not seem to be empty.
+clear, and otherwise gets its default. So one unexpected field does not make a client
+lose all instances of a service. Unknown fields are ignored. If no element of a list can
+be read, that is an error, because the list must not be mistaken for an empty list.
 """
 
 from collections.abc import Iterator

@@ -16,8 +16,8 @@
 The middle column is ``retry_safe``: yes means that repeating the call is harmless and
 may help. A write that ends with ``Unavailable`` may have taken effect. All writes of
 this library have the same effect however often they are sent, with one exception: a
-report without the id of a pick would count twice. If it may have arrived, its error
-says no.
+report without the id of a pick would count twice. If such a report may have arrived,
+its error has ``retry_safe = False``.
 """
 
 from urllib.parse import urlsplit
@@ -102,7 +102,7 @@ class LockLost(RegistryError):
 
 
 class Unavailable(RegistryError):
-    """No replica could answer in time; the message has a reason for each."""
+    """No replica responded in time. The message gives a reason for each replica."""
 
     retry_safe = True
 
@@ -138,7 +138,7 @@ _NO_SUCH_ROUTE = ("not_found", "method_not_allowed")
 
 
 def problem_of(body: bytes) -> Problem:
-    """Parse the body of an error; return an empty Problem if it is another text.
+    """Parse an error response; return an empty Problem for any other format.
 
     >>> problem_of(b'{"code": "no_leader", "detail": "there is no leader"}').code
     'no_leader'

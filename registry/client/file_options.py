@@ -1,7 +1,7 @@
-"""Lets a command's options take the place of the variables that name files.
+"""Lets command-line options override the environment variables that name files.
 
-The command line uses this for ``--token-file`` and ``--ca-file``. An option counts for
-all clients in the process, as a variable does. The environment stays as it is, so a
+The command line uses this for ``--token-file`` and ``--ca-file``. Like a variable, an
+option applies to all clients in the process. The environment is not changed, so a
 program that the command starts does not inherit the command's token.
 """
 
@@ -36,7 +36,7 @@ def given(variable: str) -> str:
 
 
 def source(variable: str) -> str:
-    """Return the name of the option if the user gave it, else that of the variable."""
+    """Return the option's name if the user gave it, else the variable's name."""
     option, file = _options.get(variable, ("", ""))
     return option if file else variable
 

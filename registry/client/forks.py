@@ -1,7 +1,7 @@
 """State that each process needs for itself, also after a fork.
 
 ``os.register_at_fork`` is not enough: servers that fork in C, such as uWSGI, do not run
-its hooks. So the library compares process ids wherever a program can enter it.
+its hooks. So the library compares process ids in each of its entry points.
 """
 
 import os
@@ -24,7 +24,7 @@ class PerProcess[T]:
         self._inherited: list[T] = []
 
     def __call__(self) -> T:
-        """Return the value; threads that ask at the same time get the same one."""
+        """Return this process's value. Concurrent threads get the same value."""
         pid = os.getpid()
         if pid not in self._values:
             self._values.setdefault(pid, self._make())

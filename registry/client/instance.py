@@ -20,9 +20,10 @@ _PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
 if TYPE_CHECKING or hasattr(msgspec, "StructMeta"):
 
     class _AcceptsScheme(msgspec.StructMeta):
-        """Lets the constructor take ``scheme``, the name of ``_scheme`` in JSON.
+        """Lets the constructor take ``scheme`` for the field ``_scheme``.
 
-        A struct cannot define ``__init__``, and a second field would show in its JSON.
+        This needs a metaclass: a struct cannot define ``__init__``, and a second field
+        would appear in the JSON.
         """
 
         def __call__(self, *args: Any, **fields: Any) -> Any:
@@ -46,7 +47,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
 
     service_id: str
     host: str
-    # 0 means that the instance registered without a port, as other protocols allow.
+    # Port 0 means that the instance has no port. Other protocols, such as Consul's,
+    # allow that.
     port: int
     status: str = "healthy"
     weight: int = 1
@@ -92,17 +94,19 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
         """
         return self.address.removesuffix(":0")
 
-    if TYPE_CHECKING:  # As a field, it is also a parameter of the constructor.
+    # Type checkers see a field, so that they accept ``scheme`` in the constructor.
+    if TYPE_CHECKING:
         scheme: str = ""
     else:
 
         @property
         def scheme(self) -> str:
-            """``https`` if the instance speaks it, else ``http``.
+            """``https`` if the instance uses TLS, else ``http``.
 
             Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
-            (``true``). Without them it is https if the registry checks that port with
-            TLS, if it is Eureka's secure port, or if it is 443.
+            (``true``). Without these keys, the scheme is https if the registry's health
+            check uses TLS on the instance's port, or if that port is Eureka's secure
+            port or 443.
 
             >>> Instance(service_id="x", host="pay", port=443).scheme
             'https'
@@ -116,7 +120,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.
 
-        ``scheme`` replaces that of the instance, for example by ``ws``. Placeholders
+        ``scheme``, such as ``ws``, overrides the instance's own scheme. Placeholders
         such as ``{id}`` and ``%s`` are not quoted.
         """
         parts = _PLACEHOLDER.split(path.removeprefix("/"))

@@ -1,4 +1,4 @@
-"""What reads and events say about a service: its instances, and its policy. Pure."""
+"""The data in responses and events about a service: its instances and its policy."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Self
@@ -20,7 +20,10 @@ _LASTING = [
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One address of a service. Policies and tags can also select unlisted entries."""
+    """One address of a service, with the instances registered there.
+
+    Unlisted entries are kept as well, because policies and tags can select them.
+    """
 
     instance: Instance
     listed: bool = True
@@ -28,7 +31,7 @@ class Entry(msgspec.Struct, frozen=True):
     # Further instances at the same address, as Consul's and Eureka's clients can
     # register several ids there. A route or a tag may select one of them.
     others: tuple[Instance, ...] = ()
-    # True if an instance here has the tag ``leader`` by an election.
+    # True if an instance at this address got the tag ``leader`` by winning an election.
     is_elected: bool = False
 
     @property
@@ -94,7 +97,7 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Listing(msgspec.Struct, frozen=True):
-    """A service as a read shows it, with all changes up to ``index``."""
+    """A service's state from one read, which includes all changes up to ``index``."""
 
     entries: Sequence[Entry]
     index: int
@@ -105,7 +108,7 @@ class Listing(msgspec.Struct, frozen=True):
     def of(
         cls, instances: Iterable[Instance], index: int = 0, elected: Sequence[str] = ()
     ) -> Self:
-        """Return a plain list without a policy. ``elected`` has the leader's id."""
+        """Return a listing without a policy. ``elected`` holds the leader's id."""
         each = map(_lasting, instances)
         return cls([Entry(i, is_elected=i.service_id in elected) for i in each], index)
 
@@ -129,7 +132,8 @@ class Routing(msgspec.Struct, frozen=True):
     # start counts from that time.
     since_s: Mapping[str, float] = {}
     # The addresses at which an instance of this service was lost, or ended while it was
-    # drained. A failover must avoid them; see ``selection.destinations``.
+    # drained. A failover must not send calls to these addresses; see
+    # ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 
     @classmethod

@@ -4,8 +4,9 @@
                                    |
                                    +--the process ends--> open clients are closed
 
-A forked child has none of its parent's threads, so its first client starts a new one.
-Where uWSGI may fork at any time, the thread is paused unless a caller waits for it.
+A forked child has none of its parent's threads, so its first client starts a new
+thread. In a process that uWSGI may fork at any time, the thread runs only while a
+caller is waiting for a result.
 """
 
 import asyncio
@@ -71,7 +72,7 @@ class LoopThread:
             return self._running[0]
 
     def close(self, client: AsyncRegistry) -> None:
-        """Close a client and wait for it. Closing the last client ends the thread."""
+        """Close a client and wait until it is closed. The last one ends the thread."""
         with self._lock:
             if self._running is None or client not in self._clients:
                 return
@@ -109,7 +110,7 @@ class LoopThread:
 
     @contextmanager
     def awake(self) -> Iterator[None]:
-        """Let the thread run during the block."""
+        """Keep the loop's thread running during the block, even under uWSGI."""
         if not (self.may_stand_still or uwsgi.stops_threads()):
             yield
             return
@@ -188,7 +189,9 @@ def _result[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) ->
 
     def finish(ended: asyncio.Task[T]) -> None:
         nonlocal task, outcome
-        # This thread frees the task: Python ignores an interrupt in its finalizer.
+        # Drop the task here, in the loop's thread. If the waiting thread freed it, a
+        # ctrl-C during the task's finalizer would be lost, as Python ignores exceptions
+        # there.
         task = None
         if ended.cancelled():
             outcome = ClientClosed(_CLOSED)

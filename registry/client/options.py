@@ -1,4 +1,4 @@
-"""Converts the options of methods, and warns of those that a method does not have."""
+"""Converts the options of the client's methods, and warns of unknown options."""
 
 import logging
 from functools import lru_cache
@@ -14,7 +14,8 @@ _log = logging.getLogger("registry.client")
 def warn_of_unknown(method: str, option: str) -> None:
     """Log once that an option is ignored.
 
-    Released versions accepted any keyword, so an unknown one is no error.
+    Earlier releases accepted any keyword, so raising an error would break existing
+    programs.
     """
     advice = ": to choose by tags, write tag=..." if option == "tags" else ""
     _log.warning("%s() has no option %r, and ignores it%s", method, option, advice)

@@ -1,8 +1,9 @@
-"""The client class from the documentation of the earlier registry.
+"""A drop-in replacement for the sample client of this registry's predecessor.
 
-``from registry.client import ServiceRegistryClient`` replaces copies of that class: the
-methods and results are the same. In addition, this class has timeouts and tries several
-replicas, and a heartbeat for a lost registration registers it again under the same id.
+Programs copied that class from the predecessor's documentation. They can use ``from
+registry.client import ServiceRegistryClient`` instead: the methods and results are the
+same. In addition, this class has timeouts and tries several replicas, and a heartbeat
+for a lost registration registers it again under the same id.
 """
 
 import msgspec

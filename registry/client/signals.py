@@ -1,4 +1,4 @@
-"""Delays SIGTERM until the registrations of this process have left the list.
+"""Delays SIGTERM until the registrations of this process have deregistered.
 
     SIGTERM -> all registrations leave -> SIGTERM again, for the former handler
 
@@ -10,8 +10,10 @@ Some event loops handle the signal themselves (``loop.add_signal_handler``, as i
 aiohttp's ``run_app``). Their handlers cannot be delayed, so registrations then leave
 when their ``with`` block ends.
 
-If the signal is going to kill the process, its locks end after the registrations, so
-that they pass on at once. A program with a handler decides itself when its work ends.
+If the program has no SIGTERM handler, the signal is going to kill the process. Its
+locks are then released after the deregistrations, so that other processes can take them
+at once. A program with a handler keeps its locks, as it decides itself when its work
+ends.
 
 Signal handlers belong to the process, so this module has global state.
 """
@@ -43,7 +45,7 @@ class _Departure:
 
 
 class Departures:
-    """The registrations that must leave before the process ends.
+    """The registrations and locks that must end before SIGTERM takes effect.
 
     Invariant: our handler is installed while ``_waiting`` is not empty, unless the
     program has replaced it.
@@ -64,7 +66,7 @@ class Departures:
 
     @property
     def holds_signal(self) -> bool:
-        """True from SIGTERM until the signal is passed on, or its deadline is over."""
+        """True while a SIGTERM is being delayed, and the delay has not timed out."""
         is_held = self._leaving is not None and self._pid == os.getpid()
         return is_held and time.monotonic() < self._until_s
 
@@ -72,13 +74,14 @@ class Departures:
     def first(
         self, leave: Leave, loop: asyncio.AbstractEventLoop, *, within_s: float
     ) -> Iterator[bool]:
-        """Call ``leave`` on its loop if SIGTERM comes during the ``with`` block.
+        """Call ``leave`` on its loop if SIGTERM arrives during the ``with`` block.
 
-        Yields True if SIGTERM has come already, and others are leaving. Then the caller
-        must not register, as the process would end without calling ``leave``.
+        Yields True if SIGTERM has already arrived, and other registrations are ending.
+        The caller must then not register, as the process would exit without calling
+        ``leave``.
 
-        ``leave`` takes ``within_s`` at most. This has no effect outside the main
-        thread, as only that one can handle signals.
+        ``within_s`` is the longest that ``leave`` can take. This method has no effect
+        outside the main thread, as only the main thread can handle signals.
         """
         self._forget_parent()
         if threading.current_thread() is threading.main_thread():
@@ -98,7 +101,8 @@ class Departures:
     ) -> Iterator[None]:
         """Call ``stop`` to release a lock if SIGTERM is about to kill the process.
 
-        This applies during the ``with`` block, after all registrations have left.
+        This applies during the ``with`` block. ``stop`` is called only after all
+        registrations have ended.
         """
         self._forget_parent()
         if threading.current_thread() is threading.main_thread():
@@ -172,16 +176,17 @@ class Departures:
     def _begin_all(self, departures: dict[Leave, _Departure]) -> None:
         for leave, departure in departures.items():
             try:
-                # The signal may have interrupted a request that has a trace.
+                # Use an empty context. The signal may have interrupted a request, whose
+                # trace the deregistration must not join.
                 departure.loop.call_soon_threadsafe(
                     self._begin, leave, context=Context()
                 )
             except RuntimeError:
-                # Its loop is closed, so there is nothing to wait for.
+                # The event loop is closed, so there is nothing to wait for.
                 self._has_left(leave)
 
     def _begin(self, leave: Leave) -> None:
-        """Start to end one registration or lock. This runs on that one's event loop."""
+        """Start to end one registration or lock, on the loop to which it belongs."""
         task = asyncio.ensure_future(leave())
         self._tasks.add(task)
 
@@ -209,7 +214,7 @@ class Departures:
                 _terminate()
 
     def _pass_on(self, number: int, frame: FrameType | None) -> None:
-        """Do what would have happened without this module."""
+        """Pass the signal to the former handler, or take the default action."""
         self._waiting.clear()
         self._leaving = None
         self._restore()
@@ -234,7 +239,7 @@ def _terminate() -> None:
 
 
 def _is_of_a_loop(handler: object) -> bool:
-    """Tell if this signal handler was installed by an event loop.
+    """True if this signal handler was installed by an event loop.
 
     The program's own callback is then hidden inside the loop, so we cannot call it.
     """

@@ -1,4 +1,4 @@
-"""Reads the library's variables that turn something off.
+"""Reads the environment variables that turn features of the library off.
 
 This module imports neither ssl nor asyncio, as gunicorn's master uses it.
 """

@@ -1,7 +1,9 @@
-"""Warns of a block that is never entered, and so registers or locks nothing.
+"""Warns if a program calls ``registered`` or ``lock`` without a ``with`` statement.
 
-The warning comes once: when the result is dropped, when the process ends, or after
-``ENTER_WITHIN_S``. It goes to the log, as ``warnings`` can be set to raise.
+Such a call registers or locks nothing. The warning is given once: when the unused
+context manager is garbage collected, when the process exits, or after
+``ENTER_WITHIN_S``. It goes to the log, because the ``warnings`` module can be set to
+raise exceptions.
 """
 
 import asyncio
@@ -25,7 +27,7 @@ _log = logging.getLogger("registry.client")
 
 
 def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
-    """Decorate a method that has ``contextmanager`` or ``asynccontextmanager``."""
+    """Make a context manager method warn if its result is never entered."""
 
     @functools.wraps(method)
     def watched(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -37,7 +39,7 @@ def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
 
 
 class Reminder:
-    """Logs ``text`` unless ``entered`` is called. It belongs to one block."""
+    """Logs ``text`` unless ``entered`` is called in time. Each block has its own."""
 
     def __init__(self, text: str, *, depth: int) -> None:
         """``depth`` is the number of stack frames from our caller to the user's code.

@@ -1,7 +1,8 @@
 """Detects when uWSGI does not let a thread run in the background.
 
-- uWSGI's first process loads the application, and then forks without Python's locks. If
-  a thread holds the GIL at that moment, or only waits for it, the new worker hangs.
+- uWSGI's first process loads the application, and then forks without taking Python's
+  locks. If a thread holds the GIL at that moment, or only waits for it, the new worker
+  hangs.
 - Before 2.0.27, and without ``enable-threads``, a worker keeps the GIL while it waits
   for a request. Threads run only during requests.
 """
@@ -13,7 +14,7 @@ from typing import Any
 
 
 def may_fork() -> bool:
-    """Tell if uWSGI may fork this process at any time."""
+    """True if uWSGI may fork this process at any time."""
     server = _server()
     if server is None or server.worker_id():
         return False
@@ -22,7 +23,7 @@ def may_fork() -> bool:
 
 
 def stops_threads() -> bool:
-    """Tell if uWSGI keeps this process from running a thread in the background.
+    """True if uWSGI keeps this process from running a thread in the background.
 
     Our thread can then run only while the program is waiting for a result from it.
     """

@@ -1,4 +1,4 @@
-"""Parses the addresses of the replicas, and builds the paths of requests. Pure."""
+"""Parses the replicas' addresses, and builds request paths. It does no I/O."""
 
 import re
 from collections.abc import Sequence
@@ -53,7 +53,8 @@ def _url(text: str) -> str:
 def path_of(*segments: str, **query: object) -> str:
     """Make the path of a request, with every segment and option quoted.
 
-    Options that are None are left out. A tuple repeats its option.
+    Options that are None are left out. An option whose value is a tuple appears once
+    for each element.
     """
     path = "".join(f"/{quote(segment, safe='')}" for segment in segments)
     given = {name: v for name, v in query.items() if v is not None}

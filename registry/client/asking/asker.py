@@ -1,10 +1,10 @@
 """Sends a request to a replica that can answer it, within a deadline.
 
-    choose a replica -> send -> answer -> return it, or raise the refusal
-         ^                 |
-         +-----------------+ no answer, or this replica cannot answer now: try the next
-                             one, if the retry budget allows it; after the deadline
-                             raise Unavailable
+    choose a replica -> send -> response -> return it, or raise Refused
+          ^                 |
+          +-----------------+ no response, or this replica cannot serve now: try the
+                              next replica, if the retry budget allows it; after the
+                              deadline raise Unavailable
 
 Any request may be sent twice. That is safe for reads, and the writes of this library
 are idempotent: a registration under an id that the client chose, a heartbeat, a
@@ -48,8 +48,8 @@ from registry.client.errors import (
 
 # Timeout of one try at one replica. It is longer than a leader election.
 TRY_S = 3.0
-# Timeout of the first try of a read for which a call to a service is waiting. It is
-# short, so that a frozen replica does not hold up that call for long.
+# Timeout of the first try of an urgent read, which is a read that blocks a call to a
+# service. It is short, so that a frozen replica does not delay that call for long.
 URGENT_TRY_S = 1.0
 # If a replica has not heard from a leader for this long, the client tries another
 # replica.
@@ -59,13 +59,13 @@ STALE_MS = 3_000
 TRY_ANOTHER = (408, 429, 502, 503, 504)
 # The statuses in TRY_ANOTHER that prove that the request had no effect.
 NOTHING_DONE = (429, 503)
-# The code of the only 503 that every replica would return, so a retry is pointless.
+# The error code of the only 503 that is not retried: every replica would return it.
 NO_INSTANCE = "no_available_instance"
 BUSY = ("overloaded", "too_many_watchers")
 _CHECK_S = 1.0
-# If a read with ``min_index`` fails after this long, the client checks whether the
-# cluster has lost its data and begun again. Normally an acknowledged write reaches all
-# replicas much sooner.
+# If a read with ``min_index`` fails after waiting this long, the client checks whether
+# the cluster has lost its data and restarted with an empty log. Normally an
+# acknowledged write reaches all replicas much sooner.
 LONG_WAIT_S = 1.0
 
 
@@ -87,7 +87,7 @@ class _Done(msgspec.Struct):
 
 
 class Asker:
-    """Sends all requests of one client."""
+    """Sends all requests of one client, with retries and failover between replicas."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Asker:
 
     @property
     def timeout_s(self) -> float:
-        """The timeout of a call, unless the call has its own."""
+        """The default timeout of a request, including its retries."""
         return self._timeout_s
 
     def sibling(self, *, final_code: str) -> Asker:
@@ -139,10 +139,11 @@ class Asker:
     ) -> ReplicaResponse:
         """Send a GET, and return a response that includes this client's own writes.
 
-        ``waits_s``: how long the path asks the replica to wait for a change.
-        ``min_index``: the response must include this index, too.
+        ``waits_s`` is how long the replica may hold a blocking query while it waits for
+        a change. ``min_index`` is a further Raft index that the response must include.
         """
-        # If the cluster has begun again, the index that we have seen will never come.
+        # Use a short first try if the read waits for an index from an earlier read. If
+        # the cluster has lost its data, no replica will ever reach that index.
         is_urgent |= not waits_s and self._seen_index() > self.writes.min_index
         ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
         answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
@@ -155,12 +156,15 @@ class Asker:
         return answer
 
     def _seen_index(self) -> int:
-        """Return the index that a read must include after a move; else 0."""
+        """Return the highest index read if the client just changed replica; else 0.
+
+        Reads ask for this index, so that the new replica returns no older data.
+        """
         has_moved = now_s() < self.replicas.moved_s + MOVED_S
         return self.writes.seen_index(now_s()) if has_moved else 0
 
     def _log_age(self, age_ms: int) -> None:
-        """Warn when answers become stale, as the caller cannot see their age."""
+        """Warn when responses become stale, as the program cannot see their age."""
         is_old = age_ms >= STALE_MS
         if is_old and not self._is_old:
             _log.warning(
@@ -175,7 +179,7 @@ class Asker:
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Repeat a failed lookup as a GET, only so that the registry learns of it.
+        """Repeat a failed in-memory lookup as a GET, so that the registry records it.
 
         Even the first try is taken from the retry budget, to limit this extra load.
         """
@@ -227,7 +231,7 @@ class Asker:
         The request goes to the replica at the URL ``to``, or else to the current
         replica. Another replica is tried only if the request cannot have been received.
 
-        Pass ``is_once=True`` if the registry recognizes a repetition of this request.
+        Pass ``is_once=True`` if the registry ignores duplicates of this request.
         Unavailable is then always marked as safe to retry.
         """
         url = to or self.replicas.choose(now_s())[0]
@@ -308,10 +312,11 @@ class Asker:
         *,
         is_cut_short: bool,
     ) -> ReplicaResponse | None:
-        """Return the response of one replica; None if another one must be tried."""
+        """Return one replica's response, or None if another replica must be tried."""
         kind, is_busy, has_dropped = _kind(path), False, False
         if url not in self._reasons and len(self._reasons) >= 2 * MAX_REPLICAS:
-            # Limit the size of this dict, as the client may learn ever new addresses.
+            # Limit the size of this dict, as the client may keep learning new
+            # addresses.
             self._reasons.clear()
         try:
             answer = await self._exchange(url, method, path, body, within_s)
@@ -382,11 +387,11 @@ class Asker:
         await asyncio.gather(*map(test, urls))
 
     async def is_new_cluster(self, url: str, index: int) -> bool:
-        """Tell if a replica lacks this index because its cluster has lost its data.
+        """Return True if a replica lacks ``index`` because its cluster lost its data.
 
-        An acknowledged write reaches every replica that hears the leader within
-        milliseconds. If this replica hears the leader but has a smaller index, the
-        cluster has lost its data and counts from 1 again.
+        An acknowledged write reaches every replica that has contact with the leader
+        within milliseconds. If this replica has contact but a smaller index, the
+        cluster has lost its data, and its index has restarted from 1.
         """
         try:
             answer = await self._transport.exchange(
@@ -410,7 +415,7 @@ def now_s() -> float:
 
 
 def decoded[T](answer: ReplicaResponse, kind: type[T]) -> T:
-    """Parse a response. Raises Refused if it is not a registry's."""
+    """Parse a response. Raises Refused if it does not come from a registry."""
     try:
         return decode(answer.body, kind)
     except UNREADABLE as error:

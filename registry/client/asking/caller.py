@@ -1,8 +1,8 @@
-"""The name that a client gives itself, so that the registry knows who calls whom.
+"""The name that a client sends, so that the registry can show who calls a service.
 
 Many programs register with one client and call with another, so this module has global
-state: the open clients of the process. A forked child keeps its parent's, as a worker
-belongs to the same service.
+state: the open clients of the process. A forked child keeps the entries of its parent,
+as a worker belongs to the same service as its parent.
 """
 
 import os
@@ -42,8 +42,9 @@ def unnoted(is_unnoted: bool = True) -> Iterator[None]:
 def failing_over(fails_over: bool) -> Iterator[None]:
     """Tell the registry that this client applies the failover policies itself.
 
-    This holds for the reads in the block. Normally, a read that finds no instance marks
-    the service as down. These reads do not, if the service has a failover.
+    This applies to the reads in the ``with`` block. Normally, a read that finds no
+    instance marks the service as down. A read in the block does not mark it as down if
+    the service has a failover policy.
     """
     before = _fails_over.set(fails_over)
     try:
@@ -63,8 +64,9 @@ def policies_header() -> dict[str, str]:
 class CallerName:
     """The caller name of one client.
 
-    It is the given name, else the service that the client has registered, else a
-    service that another client of this process has registered.
+    The name is the first of these that exists: the configured name, the service that
+    the client has registered, or a service that another client of this process has
+    registered.
     """
 
     def __init__(self, given: str = "") -> None:
@@ -93,7 +95,7 @@ class CallerName:
         return {CALLER_HEADER: name} if name else {}
 
     def registered(self, service: str, *, is_kept: bool) -> None:
-        """Note a registration. ``is_kept``: the library sends its heartbeats."""
+        """Record a registration. ``is_kept`` is True if the library renews it."""
         service, before = str(service).strip(), (self._kept, self._single)
         if not _fits(service):
             return
@@ -106,7 +108,7 @@ class CallerName:
                 caller._rename()
 
     def close(self) -> None:
-        """Stop giving this client's service as a name to other clients."""
+        """Stop other clients from using this client's service as their caller name."""
         _open.pop(weakref.ref(self), None)
 
     def _rename(self) -> None:

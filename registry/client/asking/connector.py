@@ -1,8 +1,9 @@
-"""aiohttp's connector, as the client and the syncs need it.
+"""A subclass of aiohttp's connector, for the client and the syncs.
 
-It resolves names with the system's resolver, and can leave no socket open at its end.
-A closed TLS connection keeps its socket until the replica answers, for up to 30 s.
-aiohttp has forgotten it by then, if its request was cancelled or timed out.
+It resolves names with the system's resolver, and can close all its sockets at shutdown.
+aiohttp alone cannot: a closed TLS connection keeps its socket until the replica
+confirms the close, for up to 30 s. If the request was cancelled or timed out, aiohttp
+no longer tracks that connection.
 """
 
 import asyncio
@@ -38,11 +39,12 @@ class Connector(DeadHostConnector):
         return connection
 
     async def abort_rest(self) -> None:
-        """Close the sockets that ``close`` left open. Call this on their loop."""
+        """Close the sockets that ``close`` left open. Call it on the sockets' loop."""
         if not self._with_tls:
             return
         for transport in list(self._with_tls.values()):
-            # Some versions of asyncio raise this if the connection has ended already.
+            # Some versions of asyncio raise AttributeError if the connection has ended
+            # already.
             with suppress(AttributeError):
                 transport.abort()
         self._with_tls.clear()

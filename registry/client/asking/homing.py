@@ -1,8 +1,9 @@
 """Brings a client back to its home replica, so that clients stay evenly spread.
 
-Failures move a client from replica to replica, and a rolling restart would leave all
-clients at one. So a client that is away probes its home in the background, and moves
-only when that is ready, current and not busy. No request waits for a probe.
+Each client picks a random replica as its home. Failures move a client from replica to
+replica, and a rolling restart would leave all clients at the same replica. So a client
+that uses another replica probes its home in the background. It moves back only when the
+home replica is ready, up to date and not busy. No request waits for a probe.
 """
 
 import asyncio
@@ -17,12 +18,15 @@ PAUSE_S = (15.0, 45.0)
 
 
 class Homing:
-    """Invariant: the task runs while the client is not settled at its own replica."""
+    """Probes the client's home replica, and moves the client back there.
+
+    Invariant: the probing task runs whenever ``Replicas.is_settled`` is False.
+    """
 
     def __init__(
         self, replicas: Replicas, is_fit: Callable[[str], Awaitable[bool]]
     ) -> None:
-        """``is_fit`` probes a replica."""
+        """``is_fit`` probes a replica; it returns True if the client may go there."""
         self._replicas, self._is_fit = replicas, is_fit
         self._task: asyncio.Task[None] | None = None
         replicas.on_away = self._start

@@ -1,18 +1,22 @@
-"""Learns the cluster's members, and uses them while the given replicas fail.
+"""Learns the cluster's members, and uses them while the configured replicas fail.
 
-    given replicas --all have failed--> test them, then the learned ones
-          ^                                   | a learned one does better
+"Given" replicas are the addresses that the user configured. "Learned" replicas are the
+members that the cluster names in a response header.
+
+    given replicas --all have failed--> probe the given, then the learned replicas
+          ^                                   | a learned replica is healthier
           |                                   v
-          +--a given one does as well-- learned replicas, tested again every few seconds
+          +--a given one is as healthy-- learned replicas, probed every few seconds
 
-1. **Requests go only to a learned address that has passed a test.** Tests run in the
-   background, so addresses that a client cannot reach from behind a NAT or a tunnel
+1. **Requests go to a learned address only after it has passed a probe.** Probes run in
+   the background, so addresses that a client cannot reach from behind a NAT or a tunnel
    delay no request.
-2. **A test carries no secret,** and passes only with the id of the client's cluster. A
-   broken connection voids the test, because another program may take over the port.
-3. **Only a given replica can change the cluster's id.** An id and members from disk
-   count only until a given replica names an id, and those members must pass the test,
-   too.
+2. **A probe carries no secret.** It passes only if the response has the id of the
+   client's cluster. After a broken connection the address must pass a new probe,
+   because another program may have taken over the port.
+3. **Only a given replica can change the cluster id that the client expects.** The id
+   and the members from the disk cache are used only until a given replica sends an id.
+   Members from the disk cache must pass the probe like any others.
 """
 
 import asyncio
@@ -85,8 +89,8 @@ class Learning:
     ) -> None:
         """Prepare to learn the addresses of the cluster's members.
 
-        ``scheme`` is http or https. A member list counts only if it came from a URL
-        with this scheme, and members with another scheme are ignored.
+        ``scheme`` is http or https. A member list is accepted only if it came from a
+        URL with this scheme, and members with another scheme are ignored.
 
         If ``is_on`` is False, the members are only stored in ``memory``, and never
         used.
@@ -105,7 +109,7 @@ class Learning:
         replicas.on_all_failed = self._on_all_failed
 
     def is_given(self, url: str) -> bool:
-        """True for an address that the user has named."""
+        """True for an address that the user has configured."""
         return url in self._replicas.given
 
     def is_in_use(self, url: str) -> bool:
@@ -113,7 +117,10 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that asks for a changed member list. Raises NotInUse."""
+        """Return the header that requests the member list if that list has changed.
+
+        Raises NotInUse for a learned address that may no longer be used.
+        """
         if self.is_on and not (self.is_given(url) or self.is_in_use(url)):
             raise NotInUse("this learned replica is no longer in use")
         is_quiet = asyncio.get_running_loop().time() < self._quiet_until_s
@@ -201,7 +208,8 @@ class Learning:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
             elif given is _Grade.GONE:
-                # In an outage all clients probe, and each probe is a handshake.
+                # Pause longer in an outage: all clients probe then, and each probe
+                # costs the replica a handshake.
                 await asyncio.sleep(min(rest_s, self._replicas.longest_dropped_s))
 
     async def _choose(self) -> _Grade:

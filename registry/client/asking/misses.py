@@ -1,7 +1,8 @@
 """Tells the registry that the client needed a service, and found no instance.
 
-The registry cannot see a lookup in a list in memory. So the client repeats the lookup
-as a read, which needs no extra permission and does no harm if an instance is back.
+Such a failed lookup is called a miss. The registry cannot see lookups that the client
+answers from its in-memory list. So the client repeats the lookup as a read, which needs
+no extra permission and does no harm if an instance is back.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from registry.client.errors import RegistryError
 # a program that is just starting time to register, so that the read carries the name of
 # the program's service as its caller.
 BEFORE_READ_S = 0.5
-# The pause after all missed services were read once.
+# The pause after each batch of reports, which has one read per missed service.
 PAUSE_S = 5.0
 MAX_PENDING = 1_000
 # Timeout of the last reads, when the client closes.
@@ -35,8 +36,8 @@ class Misses:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # The tags and the zone of each missed service. Threads add entries without a
-        # lock, so the task iterates over a copy.
+        # Maps each service without an instance to the tags and the zone of the failed
+        # lookup. Threads add entries without a lock, so the task iterates over a copy.
         self._pending: dict[str, tuple[tuple[str, ...], str]] = {}
         self._added = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -55,7 +56,7 @@ class Misses:
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
     async def close(self) -> None:
-        """Report the queued failed lookups, as a script often exits after the first."""
+        """Send the queued reports, as a script often exits when a lookup fails."""
         if self._task is None:
             return
         self._task.cancel()
@@ -79,6 +80,7 @@ class Misses:
             except RegistryError as error:
                 _log.debug("The miss of %s was not reported: %s", name, error)
             except Exception:
-                # A defect must not end this task, or no more misses would be reported.
+                # A bug must not end this task, or no more failed lookups would be
+                # reported.
                 _log.exception("The report of a miss failed unexpectedly")
             self._pending.pop(name, None)

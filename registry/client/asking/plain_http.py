@@ -17,7 +17,7 @@ from registry.support.outbound import client_tls
 from registry.support.parsing.streams import read_at_most
 
 CONNECT_TIMEOUT_S = 2.0
-# Longer than a replica's own deadline for a request (5 s).
+# The read timeout. It is longer than a replica's own deadline for a request (5 s).
 ANSWER_TIMEOUT_S = 8.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
 
@@ -62,7 +62,8 @@ def request(
     ``unix_socket`` the request goes through that socket instead of the network. With
     ``ip_address`` it goes to that address, and the host of the URL is not looked up; a
     certificate must still be for that host. ``tls`` is for https; by default the
-    system's authorities are trusted, or those of SSL_CERT_FILE. Raises one of FAILURES.
+    system's certificate authorities are trusted, or those in SSL_CERT_FILE. Raises one
+    of FAILURES.
     """
     parts = urlsplit(url)
     connect_timeout_s = min(connect_timeout_s, timeout_s)
@@ -87,8 +88,8 @@ def request(
             response = connection.getresponse()
         except _CLOSED as error:
             raise ConnectionResetError("it closed the connection") from error
-        # A response that ends the connection takes over the socket, so close the
-        # response too.
+        # If the server will close the connection, http.client hands the socket over to
+        # the response object. So the response must be closed as well as the connection.
         with response:
             return response.status, read(response)
     finally:

@@ -1,4 +1,4 @@
-"""Builds the paths of reads with their options. Pure."""
+"""Builds the paths and query strings of read requests. It does no I/O."""
 
 from collections.abc import Mapping, Sequence
 from typing import TypedDict, Unpack
@@ -55,7 +55,7 @@ class RouteOptions(TypedDict, total=False):
     attributes: Mapping[str, str]
     # Ids or addresses to leave out, for example after a failed call.
     exclude: Sequence[str]
-    # How many instances to pick, 1 to 10; the others are in ``alternates``.
+    # How many instances to pick, 1 to 10. All but the first are in ``alternates``.
     count: int
     # Count the call as in progress until it is reported.
     lease: bool
@@ -99,7 +99,7 @@ def _path(
     options: Mapping[str, str],
     conditions: Sequence[tuple[str, str]],
 ) -> str:
-    """Build the path. Empty ``options`` are left out, but all ``conditions`` stay.
+    """Build the path. Empty ``options`` are left out; empty ``conditions`` are kept.
 
     Raises InvalidRequest for an empty name, because the path would then list all
     services.

@@ -15,12 +15,14 @@ from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 NOT_A_REGISTRY = "the answer does not come from a service registry"
 NOT_LISTENING = "nothing listens there"
 UNKNOWN_HOST = "the host name cannot be resolved"
-# OpenSSL's own variable: the file of the authorities that the whole process trusts.
+# OpenSSL's own variable. It names the file of certificate authorities that the whole
+# process trusts.
 OPENSSL_SETTING = "SSL_CERT_FILE"
 # OpenSSL's codes for a certificate authority that is not trusted here. Other codes
 # mean, for example, that the certificate has expired or is for another name.
 UNKNOWN_AUTHORITY = (7, 18, 19, 20, 21, 30)
-# OpenSSL's code for an authority that only its strict checks refuse.
+# OpenSSL's code for a CA certificate without keyUsage, which only strict verification
+# rejects.
 NO_KEY_USAGE = 92
 _PORTS = {"http": 80, "https": 443}
 
@@ -63,7 +65,7 @@ def reason(
     if isinstance(error, socket.gaierror):
         return f"{UNKNOWN_HOST} ({error.strerror})"
     if isinstance(error, OSError):
-        # EADDRNOTAVAIL also means that nothing listens: localhost resolves to ::1, too,
+        # EADDRNOTAVAIL also means that nothing listens: localhost also resolves to ::1,
         # and connecting to ::1 gives this error in a container without IPv6.
         if error.errno in (ECONNREFUSED, EADDRNOTAVAIL):
             return _not_listening(url)

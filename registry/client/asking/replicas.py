@@ -1,21 +1,25 @@
-"""Chooses the replica for each request: the last one that answered. Pure.
+"""Chooses the replica for each request, normally the last one that responded.
 
     in use --fails--> paused (twice as long each time) --pause over--> in use again
-      |                                                                    |
-      +----------------- answers: the pauses start small again ------------+
+       |                                                                    |
+       +----------------- responds: the backoff is reset -------------------+
 
-A client stays with one replica, because an open connection is cheap, and the responses
-of one replica never go back in time. Each client starts at a random replica, its home,
-and `homing.py` brings it back there. The pauses are random within a range, so that
-clients that lost a replica at the same time do not return at the same time.
+A client stays with one replica, because an open connection is cheap, and one replica
+never returns older data than it did before. Each client starts at a random replica,
+called its home. After a failover, `homing.py` brings the client back there. The pauses
+have jitter, so that clients that lost a replica at the same time do not return at the
+same time.
 
-An overloaded replica refuses the most expensive kind of request first (``services``,
-``events``, ``heartbeat`` ...). It is paused for that kind only. A client that held back
-its heartbeats because lists are refused would soon lose its registrations.
+An overloaded replica rejects the most expensive kind of request first (``services``,
+``events``, ``heartbeat`` ...). The client backs off only from the rejected kind. If it
+also held back its heartbeats because lookups are rejected, it would soon lose its
+registrations.
 
-A replica that hangs costs a whole timeout, and three of seven may hang at once. So
-replicas that have timed out are tried last, and a slow request probes the next replicas
-in advance.
+A replica that hangs costs a whole timeout, and three replicas of seven may hang at
+once. So replicas that have timed out are tried last, and while a request is slow, the
+next replicas are probed in advance.
+
+This module does no I/O.
 """
 
 import math
@@ -25,10 +29,12 @@ from dataclasses import dataclass
 from registry.support.backoff import Backoff
 
 FIRST_PAUSE_S = 0.1
-# This is short, because heartbeats must get through soon after a replica has returned.
+# The longest backoff from a replica that has failed. It is short, because heartbeats
+# must get through soon after the replica is back.
 LONGEST_PAUSE_S = 1.0
-# The same for a replica that drops new connections, as it may be short of CPU for their
-# handshakes. A client with a short lease pauses less; see ``longest_dropped_s``.
+# The longest backoff from a replica that drops new connections, as it may be short of
+# CPU for their handshakes. A client with a short lease lowers this limit; see
+# ``longest_dropped_s``.
 LONGEST_DROPPED_S = 4.0
 # The bounds of the backoff for an overloaded replica, which more requests would only
 # harm.
@@ -38,17 +44,18 @@ LONGEST_BUSY_S = 15.0
 # others.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-# For this long, a replica is not the client's home after it said that it is busy, or
-# after the client had to leave it within SETTLING_S of its return.
+# The client chooses another home replica for AVOIDED_S if its home reports that it is
+# busy, or if the client has to fail over within SETTLING_S of moving back there.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
-# For this long after a move, reads ask for the newest index that the client has seen.
-# A replica that is further behind is not ready, and gets no clients.
+# For this long after the client changes replica, reads ask for the newest index that
+# the client has seen. A replica that lags by more than this time is not ready, and gets
+# no clients.
 MOVED_S = 10.0
 
 
 @dataclass(slots=True)
 class _Pause:
-    """The pause of a replica that has failed."""
+    """The backoff state for a replica that has failed."""
 
     backoff: Backoff
     until_s: float
@@ -68,19 +75,22 @@ class Replicas:
         # fail, those learned from the cluster (`learning.py`).
         self.urls = self.given
         self.on_all_failed: Callable[[], None] = lambda: None
-        # Called when the client is no longer settled, and with the URL when it has
-        # settled.
+        # ``on_away`` is called when the client may no longer be at its home replica.
+        # ``on_settled`` is called with the replica's URL when the client has moved
+        # home.
         self.on_away: Callable[[], None] = lambda: None
         self.on_settled: Callable[[str], None] = lambda _: None
         self.longest_dropped_s = LONGEST_DROPPED_S
         self._random = random
-        # Chooses the home from any list of addresses.
+        # A random number, fixed for this client, that selects its home replica from any
+        # list of addresses.
         self._lot = random()
         self._at = int(self._lot * len(self.urls))
-        # The replica that has all requests and streams; empty after a failover.
+        # The replica that gets all of the client's requests and streams. It is empty
+        # from a failover until the client has moved back to its home replica.
         self.settled = self.urls[self._at]
         self._settled_s = -math.inf
-        # When the client last moved although nothing had failed.
+        # When the client last changed replica for a reason other than a failure.
         self.moved_s = -math.inf
         self._avoided: dict[str, float] = {}
         # The backoffs, by address and kind of request. An empty kind means all
@@ -94,7 +104,7 @@ class Replicas:
         return len(self.urls)
 
     def choose(self, now_s: float, kind: str = "") -> tuple[str, float]:
-        """Return the replica to ask, and how many seconds to wait before, usually 0."""
+        """Return the replica for the next request, and the seconds to wait first."""
         turn = [*self.urls[self._at :], *self.urls[: self._at]]
         if self._silent:
             turn.sort(key=lambda url: self._silent.get(url, 0.0) > now_s)
@@ -120,7 +130,7 @@ class Replicas:
         self._silent = {url: v for url, v in self._silent.items() if url in kept}
 
     def home(self, now_s: float) -> str:
-        """Return the replica at which the client should be; empty if all are busy."""
+        """Return the client's home replica, or "" if all are avoided as busy."""
         place, second_lot = divmod(self._lot * len(self.urls), 1)
         free = [url for url in self.urls if self._avoided.get(url, 0.0) <= now_s]
         if self.urls[int(place)] in free:
@@ -128,7 +138,10 @@ class Replicas:
         return free[int(second_lot * len(free))] if free else ""
 
     def is_settled(self, now_s: float) -> bool:
-        """True if the client is at its home, and that will not change with the time."""
+        """True if the client is at its home replica, and that home is permanent.
+
+        A home is temporary while the client's first choice is avoided as busy.
+        """
         return self.settled == self.home(now_s) == self.home(math.inf)
 
     def settle(self, url: str, now_s: float) -> None:
@@ -141,7 +154,10 @@ class Replicas:
             self.on_settled(url)
 
     def avoid(self, url: str, now_s: float) -> None:
-        """Choose another home for a while. This replica is used until that works."""
+        """Choose another home replica than ``url`` for AVOIDED_S.
+
+        The client keeps using ``url`` until the new home has passed a probe.
+        """
         if url in self.urls and len(self.urls) > 1:
             self._avoided[url] = now_s + AVOIDED_S
             self.on_away()
@@ -153,11 +169,11 @@ class Replicas:
         self.heard(url)
 
     def heard(self, url: str) -> None:
-        """Record that a replica does not hang, whatever it has answered."""
+        """Record that a replica does not hang: it has responded, with any status."""
         self._silent.pop(url, None)
 
     def mark_silent(self, url: str, now_s: float) -> None:
-        """Prefer other replicas for a while, or until this replica responds."""
+        """Record a timeout: try this replica last for a while, or until it responds."""
         if url in self.urls:
             self._silent[url] = now_s + STALE_S
 
@@ -181,7 +197,8 @@ class Replicas:
         """Record that a replica did not respond, or is shedding a kind of request.
 
         Concurrent requests fail together, and count as one failure. An address that is
-        not in use is ignored. ``is_dropped``: the replica has broken off a handshake.
+        not in use is ignored. ``is_dropped`` is True if the replica aborted a
+        handshake.
         """
         if url not in self.urls:
             return
@@ -252,15 +269,17 @@ class RetryBudget:
 
 
 class OwnWrites:
-    """The index that a replica must have reached before this client reads there.
+    """Tracks the index that a replica must have reached to serve this client's reads.
 
-    Within one cluster, a write that began after another one had ended has a larger
-    index. So a smaller index proves that the cluster lost its data and began again.
+    Within one cluster, a write that began after another write had ended has a larger
+    index. So a smaller index proves that the cluster has lost its data and restarted
+    with an empty log.
     """
 
     def __init__(self) -> None:
         self.min_index = 0
-        # The highest index that reads have returned lately, and when they first did.
+        # The highest index that recent reads have returned, and when it was first
+        # returned.
         self._seen = 0, -math.inf
 
     def read(self, index: int, now_s: float) -> None:
@@ -269,7 +288,10 @@ class OwnWrites:
             self._seen = index, now_s
 
     def seen_index(self, now_s: float) -> int:
-        """Return the highest index that this client has read and a replica may lack."""
+        """Return the highest index read in the last MOVED_S seconds, or 0.
+
+        Every ready replica has the indexes that were read before that.
+        """
         return self._seen[0] if now_s < self._seen[1] + MOVED_S else 0
 
     def wrote(self, index: int, *, before: int) -> None:
@@ -281,11 +303,11 @@ class OwnWrites:
         """Lower ``min_index`` if a heartbeat's response has an index below ``before``.
 
         ``before`` is ``min_index`` when the heartbeat was sent. A lower index means
-        that the cluster has lost its data and begun again.
+        that the cluster has lost its data and restarted with an empty log.
         """
         if 0 < index < before:
             self.min_index = index
 
     def forget(self) -> None:
-        """Reset the indexes, as the cluster has lost its data and begun again."""
+        """Reset the indexes, because the cluster has lost its data."""
         self.min_index, self._seen = 0, (0, -math.inf)

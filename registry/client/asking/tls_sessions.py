@@ -1,7 +1,7 @@
 """Resumes TLS sessions, which spares a replica the signature of a full handshake.
 
-Neither asyncio nor aiohttp takes a session. But both event loops make each connection
-with the context's ``wrap_bio``, which does.
+Neither asyncio nor aiohttp has a parameter for a TLS session. But asyncio and uvloop
+both create each connection with the context's ``wrap_bio``, which has that parameter.
 """
 
 import ssl
@@ -14,13 +14,14 @@ import aiohttp
 from registry.client.asking.addresses import MAX_REPLICAS
 from registry.support.bounded_map import BoundedMap
 
-# A resumed session does not verify the certificate again, and yields a new session. So
-# without this limit, a certificate that has expired would be accepted forever.
+# How often a full handshake is forced. A resumed session does not verify the
+# certificate again, and yields a new session. So without this limit, a certificate that
+# has expired would be accepted forever.
 VERIFY_EVERY_S = 3_600.0
 
 
 class _Resuming:
-    """Makes the connections to one address with ``context``, whose settings apply."""
+    """Resumes the TLS session with one address, using the settings of ``context``."""
 
     context: ssl.SSLContext
     _last: ssl.SSLObject | None = None
@@ -28,7 +29,8 @@ class _Resuming:
     _verify_at_s = 0.0
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        # The ticket of TLS 1.3 arrives after the handshake, so it is read only now.
+        # Take the session of the previous connection only now, because TLS 1.3 sends
+        # the session ticket after the handshake.
         if self._last is not None and self._last.version():
             self._session = self._last.session
         if time.time() >= self._verify_at_s:
@@ -40,16 +42,16 @@ class _Resuming:
 
 
 def _is_plain(context: ssl.SSLContext) -> bool:
-    """False for a subclass or a changed instance, such as truststore's.
+    """False for a subclassed or patched SSLContext, such as truststore's.
 
-    These may verify in a way that needs a full handshake.
+    Such a context may verify certificates in a way that needs a full handshake.
     """
     is_changed = not {"wrap_bio", "sslobject_class"}.isdisjoint(vars(context))
     return type(context).__module__ in ("ssl", "gevent.ssl") and not is_changed
 
 
 class TlsSessions:
-    """The last session with each replica."""
+    """Keeps the last TLS session with each replica, so that it can be resumed."""
 
     def __init__(self, context: ssl.SSLContext | bool) -> None:
         self._context = context
@@ -59,8 +61,8 @@ class TlsSessions:
         """Return the argument ``ssl`` for aiohttp's request to this replica."""
         if isinstance(self._context, bool):
             return self._context
-        # gevent may replace the class at any time, and aiohttp verifies no certificate
-        # if it gets an instance of the former class.
+        # gevent may replace ``ssl.SSLContext`` at any time, and aiohttp verifies no
+        # certificate if it gets an instance of the replaced class.
         if not isinstance(self._by_url.get(url), ssl.SSLContext):
             resuming = _resuming(ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
             resuming.context = self._context
@@ -68,7 +70,7 @@ class TlsSessions:
         return self._by_url[url]
 
     def failed(self, url: str, error: Exception) -> None:
-        """Drop the session after a failed handshake, which it may have caused."""
+        """Drop the TLS session after a failed handshake: it may be the cause."""
         if isinstance(error, aiohttp.ClientSSLError):
             self._by_url.pop(url, None)
 

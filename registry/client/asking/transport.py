@@ -28,8 +28,9 @@ from registry.support.names.member_list import BUSY_HEADER, MEMBERS_HEADER
 from registry.support.outbound.bounded_body import read_bounded
 from registry.support.outbound.keepalive import STREAM_DEAD_S
 
-# The timeout of a connect, with its handshake. It doubles with each miss at the same
-# replica: a starved replica would never finish a handshake for impatient clients.
+# The first and the largest connect timeout, including the TLS handshake. The timeout
+# doubles each time it expires at the same replica: a replica that is short of CPU would
+# never finish a handshake if all clients gave up early.
 CONNECT_S, MAX_CONNECT_S = 1.0, 8.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
 # The connection limit for reads, across all replicas. Writes have a separate limit of
@@ -38,12 +39,12 @@ MAX_CONNECTIONS = 64
 # A replica closes idle connections after 75 s. The client closes them earlier, so that
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
-# A pooled connection ends once the replica's host has been silent for this long. That
-# frees a pool of all dead connections before a request's third try.
+# A pooled connection is closed once the replica's host has been silent for this long.
+# So all dead connections have left the pool before a request's third try.
 POOLED_DEAD_S = 6
 _DNS_S = 10
 _READY = "/ready?leader=1"
-# A code in the field ``degraded`` of that response.
+# The code that an overloaded replica puts in the field ``degraded`` of ``/ready``.
 _OVERLOAD = b'"overload"'
 _WARNING_HEADER = "X-Registry-Warning"
 _WARNINGS_FIELD = b'"warnings":'
@@ -53,7 +54,8 @@ _MAX_WARNINGS_BYTES = 32 * 1024
 # How many of the registry's warnings are remembered, so that the same warning is not
 # logged again.
 MAX_REMEMBERED = 100
-# The headers that hold no secret. Any other header from the program may hold one.
+# The request headers that hold no secret. Any other header that the program has
+# configured is treated as a secret.
 _PUBLIC_HEADERS = {"accept", "user-agent", CALLER_HEADER.lower()}
 _ANY_NUMBER = 0
 # Each purpose has its own connection pool, so that heartbeats do not wait for reads
@@ -65,11 +67,12 @@ _MAX_CONNECTIONS_FOR = {
     "contenders": MAX_CONNECTIONS,
     "holders": _ANY_NUMBER,
 }
-# Limits per replica, so that a hanging replica leaves connections for the others.
+# Connection limits per replica, so that a hanging replica cannot use up the connections
+# that are needed for the other replicas.
 _MAX_CONNECTIONS_TO_ONE_FOR = {"holders": MAX_CONNECTIONS}
 _PURPOSES_OF_LOCKS = {"GET": "streams", "PUT": "contenders"}
 
-# The exceptions of a request without a response.
+# The exceptions that a request raises when it gets no response.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
 # The failures that prove that no replica has received the request.
 NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, NotInUse)
@@ -85,10 +88,10 @@ class ReplicaResponse:
     url: str
     status: int
     body: bytes
-    # ``X-Registry-Index``; 0 without that header.
+    # The Raft index from the header ``X-Registry-Index``; 0 if that header is missing.
     index: int = 0
-    # How stale the data in the response may be. It is above 0 if the replica is not
-    # hearing from a leader.
+    # How stale the data in the response may be. It is above 0 if the replica has lost
+    # contact with the leader.
     age_ms: int = 0
     # The ``Date`` header: the time of the replica.
     date: str = ""
@@ -98,10 +101,10 @@ class ReplicaResponse:
     # The header ``X-Registry-Defaults``: the replica's defaults for the settings that a
     # policy leaves out.
     defaults: str = ""
-    # True if the connection has ended, so the next request may reach another replica
-    # behind the same address.
+    # True if the response had ``Connection: close``. The next request may then reach
+    # another replica behind the same load balancer.
     is_last: bool = False
-    # True if the replica asks the client to prefer another one.
+    # True if the replica is busy, and asks the client to prefer another replica.
     is_busy: bool = False
 
 
@@ -149,8 +152,8 @@ class HttpTransport:
     def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
         """Learn the addresses of other replicas, unless that could leak a secret.
 
-        Also bring the client back to its home replica after failures. Raises ValueError
-        for a wrong setting.
+        Also start to move the client back to its preferred (home) replica after a
+        failover. Raises ValueError for a wrong setting.
         """
         self._homing = Homing(replicas, partial(self._is_fit, replicas))
         has_tls = any(url.lower().startswith("https:") for url in replicas.given)
@@ -159,7 +162,8 @@ class HttpTransport:
         has_secret = bool(authorization and authorization.has_token) or any(
             name.lower() not in _PUBLIC_HEADERS for name in self._headers
         )
-        # A password in an address is for a proxy, which the client must not bypass.
+        # A password in a replica's URL is meant for a proxy in front of the replicas.
+        # Learned addresses would bypass that proxy, so they are not used.
         has_login = authorization and authorization.has_login
         is_safe = not has_login and (self._verifies or not has_secret)
         learns = is_on(LEARN_SETTING) and is_safe
@@ -222,7 +226,7 @@ class HttpTransport:
     async def stream(
         self, url: str, path: str, headers: Mapping[str, str], *, silence_s: float
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Open a stream of events that breaks after ``silence_s`` without a byte."""
+        """Open an event stream, which fails after ``silence_s`` without data."""
         response = None
         try:
             async with self._session("streams").get(
@@ -295,7 +299,7 @@ class HttpTransport:
         return response.status, response.headers.get(MEMBERS_HEADER, "")
 
     async def _is_fit(self, replicas: Replicas, url: str) -> bool:
-        """Tell if a replica responds quickly, has a leader, and is current and idle."""
+        """Probe whether a replica is fast, up to date, not busy, and has a leader."""
         try:
             ready = await self.exchange(url, "GET", _READY, None, within_s=CONNECT_S)
         except (*FAILURES, ClientClosed):
@@ -350,7 +354,7 @@ class HttpTransport:
 
 
 def is_dropped(error: BaseException) -> bool:
-    """True if the replica took a connection, and ended it during the handshake."""
+    """True if the replica accepted a connection, but reset it in the handshake."""
     return isinstance(getattr(error, "os_error", None), ConnectionResetError)
 
 
@@ -371,7 +375,7 @@ async def read_body(response: aiohttp.ClientResponse) -> bytes:
 
 
 def _number(response: aiohttp.ClientResponse, header: str) -> int:
-    """Read a header with a number; 0 if it is missing, or changed by a proxy."""
+    """Return a numeric header's value, or 0 if it is missing or not a number."""
     text = response.headers.get(header, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
 
@@ -392,7 +396,7 @@ class WarningLog:
     def note(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> None:
-        """Log those warnings of a response that have not been logged yet."""
+        """Log a response's warnings, unless they have been logged before."""
         texts = [headers[_WARNING_HEADER]] if _WARNING_HEADER in headers else []
         if body.endswith(b"]}"):
             texts += _at_the_end(body)

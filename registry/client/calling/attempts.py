@@ -19,7 +19,7 @@ from registry.selection.retries import MAX_ATTEMPTS, retried
 # The header that sets the routing key of one request. Envoy and gRPC hash the same
 # header.
 KEY_HEADER = "X-Registry-Key"
-# The connect timeout while there are other instances to try.
+# The longest connect timeout of a try if there are other instances left to try.
 CONNECT_S = 3.0
 TIMEOUT, REJECTED = "timeout", "rejected"
 
@@ -30,11 +30,12 @@ class Options(TypedDict, total=False):
     policy: str
     key: str
     zone: str
-    # The tags in a URL are added to these.
+    # Tags that the instance must have, in addition to the tags in the URL.
     tag: Words
     attributes: Mapping[str, object]
     slow_s: float
-    # The most tries of a request, instead of the policy's number; 1: no retries.
+    # The maximum number of tries per request, overriding the policy. 1 disables
+    # retries.
     attempts: int
 
 
@@ -66,14 +67,14 @@ class Attempts:
     """The tries of one request. Together they stay within the caller's timeouts.
 
     ``with`` picks the first instance or raises NoInstance, and it ends the last try on
-    exit. Entering may wait for a tag to move to another instance, so async code uses
-    ``async with``.
+    exit. Entering may block while a tag such as ``leader`` moves to another instance,
+    so async code uses ``async with``.
 
     ``failed`` and ``answered`` return True only after they have picked the next
     instance, so the caller never discards a response for a retry that cannot be made.
     """
 
-    # The present try.
+    # The current try.
     call: Call
 
     def __init__(
@@ -123,7 +124,7 @@ class Attempts:
         self._answer_s = self._after_lookup_s(answer_s)
         self._connecting_s = 0.0
         self._waited_s = 0.0
-        # The context manager of the current try. Exiting it ends the try.
+        # The context manager of the current try. Exiting it records the try's outcome.
         self._made: AbstractContextManager[object] | None = None
 
     def __enter__(self) -> Self:
@@ -174,7 +175,7 @@ class Attempts:
         load.callback(self.call.view.ended, self.call.instance)
 
     def expect_body(self, headers: Mapping[str, str]) -> None:
-        """Record the headers of the response that the caller gets."""
+        """Classify the body of the response by its headers; see ``Bodies``."""
         request = self.call.service, self._method, self._path
         self._calls.bodies.began(self.call, request, headers)
 
@@ -193,7 +194,7 @@ class Attempts:
 
     @property
     def connect_left_s(self) -> float | None:
-        """What is left of the timeout for connections."""
+        """The part of the connect timeout that earlier tries have not used up."""
         return _left(self._connect_s, self._connecting_s)
 
     @property
@@ -216,7 +217,7 @@ class Attempts:
         return may_retry and is_late and self._count_left(tried) > 0
 
     def answer_s(self, limit_s: float | None) -> float | None:
-        """Return what is left of a timeout for reading or writing.
+        """Return the remaining part of the read or write timeout ``limit_s``.
 
         If the request may be retried after a timeout, return only a share of that time,
         so that time is left for the retries at other instances.
@@ -228,7 +229,7 @@ class Attempts:
         if shared_s is None or not self._withdraw():
             return left_s
         # The withdrawal above only tested whether the retry budget has a retry left.
-        # Put that retry (100 percent) back.
+        # Put that retry back; deposits are in percent of one retry.
         self._view.retry_budget.deposit(100)
         return (left_s or shared_s) / tries
 
@@ -243,12 +244,15 @@ class Attempts:
     def total_s(
         self, limit_s: float | None, *, has_lookup: bool = True
     ) -> float | None:
-        """Return what is left of a limit for all tries together; never 0."""
+        """Return the rest of ``limit_s``, a timeout for all tries together.
+
+        The result is at least 1 ms, unless ``limit_s`` is None or 0.
+        """
         took_s = time.monotonic() - self._began_s + has_lookup * self._lookup_s
         return max(limit_s - took_s, 0.001) if limit_s else limit_s
 
     def failed(self, outcome: str, *, reported_as: str = "") -> bool:
-        """Record a try without a response; return True if another one has begun."""
+        """Record a try that got no response; return True if a retry has begun."""
         self.call.failure, self.call.outcome = outcome, reported_as or outcome
         return outcome in self._retried and self._try_again()
 
@@ -291,7 +295,7 @@ class Attempts:
         return True
 
     def _pick(self, wait_s: float = 0.0) -> None:
-        """Begin the next try, and end the former one."""
+        """Begin the next try, and end the previous try."""
         made = self._calls.made(self._view, wait_s, **self._choice)
         self.call = made.__enter__()
         self.call.path = self._path
@@ -304,7 +308,10 @@ class Attempts:
         return retry is None or self._view.retry_budget.withdraw(retry.budget_pct)
 
     def _tries_left(self, outcome: str) -> int:
-        """Return how many tries are left, with this one, if all end in ``outcome``."""
+        """Return how many tries can still be made if each ends in ``outcome``.
+
+        The number includes the current try.
+        """
         if outcome not in self._retried:
             return 1
         instances = self._count_left(self._tried) + self.call.is_trial

@@ -1,8 +1,9 @@
-"""Distinguishes a response body that hangs from a stream that is idle. Pure.
+"""Distinguishes a response body that hangs from a stream that is idle.
 
-A body *must end* if it has a length, or if the last response to the same request ended
-promptly. A body with the content type of a stream need not end. For all other bodies,
-only a comparison with the other instances can tell: see ``Avoidance.hangs``.
+A body is expected to end (``must_end``) if it has a Content-Length, or if the last
+response to the same request ended promptly. A body with the content type of a stream
+need not end. Any other body counts as hanging only in comparison with the responses of
+the other instances: see ``Avoidance.hangs``. This module does no I/O.
 """
 
 from collections.abc import Hashable, Mapping
@@ -29,13 +30,17 @@ class Bodies:
     """
 
     def __init__(self) -> None:
-        # The hashes of requests whose bodies had no length, and ended promptly.
+        # The hashes of the requests whose last response had no Content-Length, but
+        # whose body ended promptly.
         self._prompt: set[int] = set()
 
     def began(
         self, call: CallState, request: Hashable, headers: Mapping[str, str]
     ) -> None:
-        """Classify a response by its headers, which must be case-insensitive."""
+        """Record in ``call`` whether the response is a stream or is expected to end.
+
+        ``headers`` are the response's headers, and must be case-insensitive.
+        """
         if "Content-Length" in headers:
             call.must_end = True
         elif (kind := headers.get("Content-Type", "")).startswith(STREAM_TYPES):

@@ -1,9 +1,10 @@
-"""Calls to other services: picks an instance, measures the call, and counts it.
+"""Calls to other services: picks an instance, times the call, and reports it.
 
-The list of a called service stays up to date, so a rare call works even while the
-registry is down. Following that list does not record the client as a caller, or a job
-that has finished would count as a missed service. The registry learns of real calls
-from the first read, from reports, and from ``Misses``.
+The client watches the instance list of each service that it has called, so a rare call
+works even while the registry is down. Watching does not record the client as a caller
+of the service. Otherwise, when a job has finished and its instances are gone, the
+registry would think that a caller still needs that service. The registry learns of real
+calls from the first read, from reports, and from ``Misses``.
 """
 
 import asyncio
@@ -62,10 +63,11 @@ from registry.support.names.remote_names import datacenter_of
 # A call is late after LATE_S without a response. The client then reads the service's
 # list again, as the instance may have moved. It looks for late calls every LOOK_EACH_S.
 LATE_S, LOOK_EACH_S = 1.0, 0.5
-# Each called service is watched. Beyond this number, the longest unused view is closed.
+# The maximum number of watched services. Each called service is watched. At this limit,
+# the least recently used view is closed.
 MAX_VIEWS = 1_000
-# The most names that are looked up concurrently. If their replica fails, the retry
-# budget is large enough for this many lookups to retry at another replica.
+# The maximum number of concurrent name lookups. If the replica fails, the retry budget
+# is large enough for this many lookups to retry at another replica.
 MAX_LOOKUPS = 12
 # How long to wait before a name without instances is looked up again. LOOK_AGAIN_S
 # applies if the client watches that service, and UNKNOWN_AGAIN_S if it does not.
@@ -99,21 +101,26 @@ class Choice(TypedDict, total=False):
 class Call(CallState):
     """One call in progress."""
 
-    # ``is_first`` is False for a retry. ``key_hash`` is the hash of the routing key. It
-    # is set only for a first try, and only if the service has several versions.
+    # ``is_first`` is False for a retry. ``key_hash`` is the hash of the routing key.
+    # The hash is set only for a first try, and only if the service has several
+    # versions.
     is_first, key_hash = True, 0
-    # ``was_compared``: it was counted as given up in its version's statistics.
-    # ``was_hung``: it was reported as hung, as the registry did not say when it is
-    # overdue. That may be an older replica, which knows no overdue calls.
+    # Flags for a call that keeps waiting for its response. ``was_compared``: the
+    # statistics that compare versions have counted the call as given up. ``was_hung``:
+    # the call was reported as HUNG instead of OVERDUE, because the registry has sent no
+    # limit for overdue calls (older replicas send none). ``was_late``: the call has
+    # waited for LATE_S.
     was_compared = was_hung = was_late = False
-    # Called again and again on the client's loop while the call is late.
+    # Called on the client's loop every LOOK_EACH_S, once the call has waited for
+    # LATE_S.
     on_late: Callable[[], None] | None = None
 
     def __init__(self, instance: Instance, view: View) -> None:
         super().__init__(instance)
-        # After a failover, these name the failover service, not the requested service.
+        # After a failover, ``view`` and ``service`` refer to the failover service, not
+        # to the requested service.
         self.view, self.service = view, view.name
-        # The policy's limit of the wait for the response headers, or None.
+        # The policy's timeout for the response headers, or None.
         self.timeout_s = view.timeout_s
 
 
@@ -125,8 +132,8 @@ class Calls:
         self._reporter = reporter
         self._trials = trials
         self._views: dict[str, View] = {}
-        # For each name in a URL: the registered name, and when to look it up again if
-        # the service has no instance.
+        # Maps a name in a URL to the registered name, and to the time after which the
+        # name is looked up again if the service has no instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused = BoundedMap[UrlName, tuple[Refused, float]](MAX_VIEWS)
         self._beginning: dict[object, asyncio.Task[View]] = {}
@@ -138,7 +145,8 @@ class Calls:
         # In an application, the HTTP library's instrumentation makes the CLIENT span.
         self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
-        # The running calls, and when to report next that some still wait.
+        # The calls in progress, and the time of the next report on calls that are still
+        # waiting for a response.
         self._running: dict[Call, None] = {}
         self._report_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -228,7 +236,7 @@ class Calls:
         key: T,
         wait_s: float = math.inf,
     ) -> View:
-        """Run ``begin(key)`` once for all simultaneous callers, who share its view."""
+        """Run ``begin(key)`` once for all concurrent callers, and share the result."""
         beginning, asker = self._beginning.get(key), self._source.asker
         if beginning is None:
             beginning = asyncio.create_task(begin(key), name=f"watch {key}")
@@ -258,13 +266,13 @@ class Calls:
             self._find_late(time.monotonic())
 
     def _find_late(self, now_s: float) -> None:
-        """Handle the calls that still wait, and schedule the next check.
+        """Handle the calls that still wait for a response; schedule the next check.
 
-        When a machine drops packets, its calls do not fail for a long time. So a late
-        call also makes the client read the list again.
+        When a machine drops packets, calls to it do not fail for a long time. So a late
+        call also makes the client read the instance list again.
 
-        ``now_s`` is when this check was due. If the process has stood still since then,
-        the responses may only be unread.
+        ``now_s`` is when this check was due, not the current time. If the process has
+        been paused since then, responses may have arrived that it has not read yet.
         """
         self._timer = asyncio.get_running_loop().call_later(
             LOOK_EACH_S,
@@ -285,12 +293,13 @@ class Calls:
                 self._report_waiting(call, waited_s)
 
     def _report_waiting(self, call: Call, waited_s: float) -> None:
-        """Report a call that may never end.
+        """Report a call that has waited so long that it may never end.
 
-        The statistics that compare versions count it as given up after ``HANGS_S``. If
-        it succeeds later, they do not count it again. The reason is long polls: an old
-        version would already have many late successes while a new canary had none yet,
-        so the canary would look worse. A late failure does count.
+        After ``HANGS_S``, the statistics that compare a service's versions count the
+        call as given up. If the call succeeds later, they do not count that success.
+        The reason is long polls: an old version would already have many late successes
+        while a new canary had none yet, so the canary would look worse. A late failure
+        is still counted.
         """
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
@@ -362,9 +371,9 @@ class Calls:
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
-            # A name that was not found before and is requested again is probably no
-            # typo, but a stopped service. So let the registry record this client as its
-            # caller.
+            # If a name was not found before and is requested again, it is probably a
+            # stopped service rather than a typo. So let the registry record this client
+            # as its caller.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
             ):
@@ -378,14 +387,14 @@ class Calls:
         raise NoInstance(f"{name} has no healthy instance", code="no_instance")
 
     def _has_room(self, name: str) -> bool:
-        """Tell if the limits allow watching this name even if it is no service."""
+        """True if the limits allow watching this name, even if it is unknown."""
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
         return empty < self.max_empty_views and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
-        """Look up the name without being recorded as its caller: it may be a typo."""
+        """Look up a name that may be a typo, without being recorded as its caller."""
         view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
 
@@ -415,7 +424,7 @@ class Calls:
         await self._source.refresh(view)
 
     def known(self, name: str) -> View | None:
-        """Return the view if there is one. It may be called from any thread."""
+        """Return the service's view if it is watched. Any thread may call this."""
         return self._views.get(name)
 
     @contextmanager
@@ -513,7 +522,7 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            # Breakers have counted an overdue call already.
+            # Excuse an overdue call: the circuit breakers have counted it already.
             is_excused=call.is_excused or (call.is_overdue and not call.was_hung),
             key=call.key,
             status=status,
@@ -540,8 +549,8 @@ class Calls:
             view.on_failure(view.name)
             if tags and view.instances:
                 # The service has instances, but none has this call's tags. Do not
-                # report that as a failure of the service. The registry does not count
-                # it as a failure in its own picks, either.
+                # report that as a failure of the service. The registry behaves the same
+                # way when it picks an instance for ``/route``.
                 raise
             self._source.misses.add(view.name)
             self._reporter.count(view.name, NO_INSTANCE, "error")
@@ -585,5 +594,5 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
         return SUCCESS if meaning == "client_error" else CANCELLED
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
-    # Only 5xx responses blame the service.
+    # Report "error", which blames the whole service, only for a 5xx response.
     return "error" if call.status >= 500 else RESET

@@ -1,15 +1,16 @@
-"""Finds a service by the name in a URL, where letter case may be lost. Pure.
+"""Finds a service by the name in a URL, where letter case may be lost.
 
 HTTP libraries write host names in lower case, so ``registry://OrderService/`` arrives
 as ``orderservice``. Service names are case-sensitive. A registry can have 100,000
-names, which it keeps sorted. So the search reads only the pages on which a spelling of
-the name can be:
+names, which it keeps sorted. So the search reads only those pages of the sorted list
+that can contain a spelling of the name:
 
     ORDERSERVICE ... OrderService ... oRDERSERVICE ... orderservice
     |<- one page ->|                 |<- one page ->|
 
-Tags follow the name, as in ``registry://db;tag=leader/``. No name has a semicolon.
-A plain ``@`` ends the login, so ``shop@west`` is written ``registry://shop%40west/``.
+Tags follow the name, as in ``registry://db;tag=leader/``. No name has a semicolon. In a
+URL, a plain ``@`` separates the user name from the host, so ``shop@west`` is written
+``registry://shop%40west/``.
 """
 
 import re
@@ -27,7 +28,8 @@ from registry.support.names.remote_names import SUFFIX_PATTERN, is_remote
 PAGE, MAX_PAGES = 100, 20
 _QUOTED = re.compile("%[0-9A-Fa-f]{2}")
 
-# Takes a name and a limit. Returns the names that follow, and whether there are more.
+# Reads a page of service names. Takes the name after which the page starts, and the
+# page size. Returns the names, and whether there are more.
 ReadNames = Callable[[str, int], Awaitable[tuple[list[str], bool]]]
 
 
@@ -69,11 +71,13 @@ def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName
     has_letter = any(unquote(sign).isalpha() for sign in _QUOTED.findall(host))
     name, _, port = host.rpartition(":")
     has_port = bool(name) and port.isdigit()
-    # A datacenter's name never contains a colon, so this is a port.
+    # A datacenter's name never contains a colon, so in ``shop@west:8080`` the number is
+    # a port.
     if has_port and is_remote(unquote(name)):
         host, has_port = name, False
     hint = ""
-    if login and ":" not in login:  # The hint leaves the login out: it may be a token.
+    # The hint leaves out the user name, as that may be a token.
+    if login and ":" not in login:
         hint = (
             "a plain @ in a URL ends the login; for a service of the datacenter"
             f" {host}, write registry://NAME%40{host}/"
@@ -100,7 +104,7 @@ def _tag_in(option: str) -> str:
 
 
 def quoted(name: str) -> str:
-    """Write a name so that every HTTP library keeps it as it is.
+    """Percent-encode a name so that no HTTP library changes its letter case.
 
     >>> quoted("OrderService"), quoted("orders:eu")
     ('%4Frder%53ervice', '%6Frders%3Aeu')
@@ -132,7 +136,7 @@ async def alike(name: str, read: ReadNames) -> list[str]:
 
 
 def _before(name: str) -> str:
-    """Return a string that sorts just before ``name``, to start a page of names at."""
+    """Return a string that sorts just before ``name``, for use as a page cursor."""
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~"[:255]
 
 

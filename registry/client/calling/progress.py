@@ -1,4 +1,4 @@
-"""Follows an upload, so that a timeout ends only a request that makes no progress."""
+"""Tracks an upload's progress, so that only a request that stalls times out."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator

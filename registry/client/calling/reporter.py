@@ -1,17 +1,18 @@
 """Reports the outcomes of calls to the registry in batches, and failures promptly.
 
 Any thread may count a call; one task sends the reports. A report that may have arrived
-is not repeated, as it would count twice.
+is not sent again, as its calls would be counted twice.
 
 If every error were reported promptly, the registry would learn of a new instance's
-errors seconds before its successes. With many callers, 15 % of errors would look like
-50 %. So a single error waits for the regular report, unless the previous report
+errors seconds before its successes. With many callers, an error rate of 15 % would look
+like 50 %. So a single error waits for the regular report, unless the previous report
 included that instance.
 
-A busy replica may let a service's quick successes wait longer. That *deferral* ends
-with any other outcome, with a call to an instance that the previous report did not
-include, and with any news of the service. The replica's module
-``routing.outcomes.deferrals`` explains why.
+To reduce its load, a busy replica may allow the client to report a service's fast,
+successful calls later than usual. This is called a *deferral*. A deferral ends early
+when a call has any other outcome, when a call goes to an instance that the previous
+report did not include, and when the event stream brings any event about the service.
+The replica's module ``routing.outcomes.deferrals`` explains why.
 """
 
 import asyncio
@@ -52,23 +53,29 @@ from registry.support.names.addresses import NO_INSTANCE
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.
 FAILURE_S = 0.25
-# All callers of a service end their deferrals together, so they spread the reports over
-# this time. With the stream's delay, that is less than SUCCESS_S.
+# When an event ends a service's deferral, it does so for all callers at once. So each
+# caller delays its report by a random time of up to SPREAD_S. Even with the delay of
+# the event stream, the report is then sent within SUCCESS_S.
 SPREAD_S = 3.0
-# A response to a report may come from a replica that is so far behind the stream's.
+# The replica that responds to a report may lag this far behind the replica that sends
+# the event stream. So the client ignores an offered deferral if an event about the
+# service arrived after the report was sent, or less than BEHIND_S before.
 BEHIND_S = 1.0
 # If calls to more instances than this are unreported, the report is due after FAILURE_S
 # instead of SUCCESS_S.
 MAX_INSTANCES = 400
-# Calls to further instances are not counted. This many instances accumulate only while
-# the registry hangs.
+# The maximum number of instances with unreported calls. Calls to further instances are
+# not counted. The limit is reached only while the registry hangs.
 MAX_WAITING_INSTANCES = 10_000
-# A larger report is sent in parts. A replica takes 1,000 entries and 256 KiB at once.
+# The limits of one request; a larger report is sent in parts. A replica accepts up to
+# 1,000 entries and 256 KiB per request.
 MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
 # A report has at most MAX_SAMPLE latency samples per instance. If it covers many
 # instances (up to MAX_INSTANCES), they share a total of MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
-# The deferred successes of a service share fewer, as each costs the busy replica CPU.
+# In a deferred report, the instances of a service share only DEFERRED_SAMPLES latency
+# samples, as each sample costs the busy replica CPU. Each instance may still have
+# MIN_SAMPLE.
 MIN_SAMPLE, DEFERRED_SAMPLES = 4, 100
 # The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
@@ -83,12 +90,12 @@ _FIELDS = {
     HUNG_TIMEOUT: "timeout",
     OVERDUE: "overdue",
 }
-# These other outcomes are reported, too.
+# Outcomes that are neither successes nor failures, but are still reported.
 _NEUTRAL = (IGNORED, GIVEN_UP, WAITING, UNJUDGED)
-# The beginning and end of no deferral.
+# The (start, end) times for a service without a deferral: an empty interval.
 _PROMPT = inf, -inf
-# Timeout for the last report, when the client closes. It leaves room for one connect
-# timeout.
+# Timeout for the last report, when the client closes. It is long enough to try a second
+# replica after one connect timeout.
 CLOSE_S = 1.5
 
 # A separate generator, because the program may have seeded the global one.
@@ -114,9 +121,9 @@ class FirstTry(msgspec.Struct, gc=False):
 
 
 class FirstTries(msgspec.Struct, omit_defaults=True):
-    """Counts of first tries (no retries) with the same hash of the routing key.
+    """Counts first tries (not retries) whose routing keys have the same hash.
 
-    The format is that of ``POST /report``.
+    This is the format of ``POST /report``.
     """
 
     calls: int
@@ -162,7 +169,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     )
 
     def add(self, other: Counts) -> None:
-        """Add other counts of the same instance."""
+        """Add the counts in ``other``, which is for the same instance."""
         self.ok += other.ok
         self.slow += other.slow
         self.error += other.error
@@ -183,19 +190,23 @@ class _Response(msgspec.Struct):
 
 @dataclass(slots=True)
 class _InstanceCounts:
-    """The calls to one instance up to its last success, and the failures since.
+    """The unreported calls to one instance.
 
-    They are reported as two entries, so the registry can recognize failures in a row.
+    ``before`` counts the calls up to the last success, and ``since`` the failures after
+    it. They are reported as two entries, so that the registry can recognize consecutive
+    failures.
     """
 
     before: Counts
     # ``key`` is the routing key if all calls had the same one, and otherwise empty.
     # ``since_key`` is the same for the failures since the last success.
     key: str
-    # When the deferral began in which the first call ended, and the last success.
+    # ``deferred_s``: the start time of the deferral that delays these calls, if any.
+    # ``passed_s``: the time of the last successful call.
     deferred_s: float = inf
     passed_s: float = inf
-    # True while all calls are quick successes, if the last report had this instance.
+    # True if these calls may be deferred: all of them were fast successes, and the
+    # previous report included this instance.
     may_wait: bool = False
     since_key: str = ""
     since: Counts | None = None
@@ -221,7 +232,7 @@ class _InstanceCounts:
             group.client_errors += first.meaning in ("client_error", "rejected")
 
     def measured(self, took_s: float, key_hash: int) -> None:
-        """Give each call the same chance to be in the sample (reservoir sampling)."""
+        """Add a call's latency to the sample, by reservoir sampling."""
         self.calls += 1
         if self.calls <= MAX_SAMPLE:
             self.sample.append((self.calls, took_s, key_hash))
@@ -257,7 +268,8 @@ class Tally:
 
     Invariant: ``due_s`` is None if and only if there is nothing to report.
 
-    The garbage collector may call ``count`` during any method, so loops use copies.
+    The garbage collector may finalize an abandoned call, and so call ``count``, in the
+    middle of any method. Loops therefore iterate over copies.
     """
 
     def __init__(self) -> None:
@@ -267,10 +279,11 @@ class Tally:
         self._reported: set[tuple[str, str]] = set()
         # When the deferral of each service began, and when it ends.
         self._deferred: dict[str, tuple[float, float]] = {}
-        # Deferrals end at multiples of their length after this time. So those of one
-        # caller share a report, and the reports of many callers do not come together.
+        # A random offset for this client. A deferral ends at this offset plus a
+        # multiple of its length. So one client's deferred services share a report,
+        # while the reports of different clients are spread out.
         self._phase_s: float | None = None
-        # Calls that were not counted, as there were too many instances.
+        # The number of calls that were not counted because of MAX_WAITING_INSTANCES.
         self.dropped = 0
 
     def count(
@@ -348,18 +361,19 @@ class Tally:
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))
 
     def _is_sooner(self, due_s: float) -> bool:
-        """Move the due time to ``due_s`` if that is earlier; return True if it was."""
+        """Lower ``self.due_s`` to ``due_s``; return True if that changed it."""
         if self.due_s is not None and self.due_s <= due_s:
             return False
         self.due_s = due_s
         return True
 
     def defer(self, service: str, for_s: float, now_s: float) -> None:
-        """Let the quick successes of a service wait for up to this time."""
+        """Delay the report of a service's fast successes by up to ``for_s``."""
         if self._phase_s is None:
             self._phase_s = _random.random() * DEFER_S
         ends_s = now_s + for_s - (now_s - self._phase_s) % for_s
-        # Calls have ended while the last report was on its way.
+        # More calls may have ended while the last report was in flight. Start the
+        # deferral only if all of them may be deferred.
         waiting = [e for key, e in self._entries.copy().items() if key[0] == service]
         if all(entry.may_wait for entry in waiting):
             self._deferred[service] = now_s, ends_s
@@ -367,13 +381,13 @@ class Tally:
                 entry.deferred_s = min(entry.deferred_s, now_s)
 
     def hurry(self, services: Iterable[str], now_s: float) -> bool:
-        """End these deferrals; return True if the report is now due earlier."""
+        """End these services' deferrals; return True if the report is due earlier."""
         ended = {name for name in services if self._deferred.pop(name, None)}
         has_calls = ended and any(name in ended for name, _ in list(self._entries))
         return bool(has_calls) and self._is_sooner(now_s + _random.random() * SPREAD_S)
 
     def take(self, now_s: float = 0.0, *, is_last: bool = False) -> list[Counts]:
-        """Return the counts that are not deferred, and start them again at zero."""
+        """Return the counts that are not deferred, and reset them to zero."""
         wants_all = is_last or len(self._entries) > MAX_INSTANCES
         deferred = {} if wants_all else self._deferred.copy()
         kept = {name: times for name, times in deferred.items() if now_s < times[1]}
@@ -405,11 +419,14 @@ class Reporter:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # Tells if a stream follows a service. Its owner calls ``hurry``.
+        # Returns True if the client gets a service's events from an event stream. Only
+        # such a service is deferred, because the stream's reader calls ``hurry`` for
+        # each event.
         self.is_followed: Callable[[str], bool] = lambda _: False
         self._hurried_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._tally = Tally()
-        # After how long a call is overdue, by service, as a replica has last said.
+        # Maps each service to the waiting time after which a call to it is overdue. The
+        # values come from the responses to reports.
         self.overdue_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._has_warned = False
         # The unsent parts of a report. They are kept here because ``close`` may cancel
@@ -457,12 +474,13 @@ class Reporter:
                 status=status,
             )
         if is_sooner and self._loop is not None:
-            # The loop is closed, so the last report has been sent.
+            # RuntimeError means that the loop is closed, so the last report has been
+            # sent.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._sooner.set)
 
     def hurry(self, services: Collection[str]) -> None:
-        """End the deferrals of services with news. Call it on the loop."""
+        """End the deferrals of services that had an event. Call it on the loop."""
         now_s = time.monotonic()
         for service in services:
             self._hurried_s.put(service, now_s)
@@ -525,7 +543,7 @@ class Reporter:
                 self._has_warned = True
                 _log.warning("Breakers and canaries get no reports of calls: %s", error)
         except Exception:
-            # A defect must not end this task, or no more calls would be reported.
+            # A bug must not end this task, or no more calls would be reported.
             _log.exception("A report of calls failed unexpectedly")
 
     def _follow(self, response: _Response, sent_s: float) -> None:

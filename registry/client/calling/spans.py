@@ -1,10 +1,11 @@
-"""Shows each try as a span in the application's trace.
+"""Records each try of a call as a span in the application's trace.
 
 This module never imports OpenTelemetry, and starts no trace: a try gets a span only
 inside a span that is being recorded. The try's span does not become the current span,
 because a try may end in another task or thread, and after the next try has begun.
 
-A failure of OpenTelemetry or of its plugins loses the span, but never fails the call.
+If OpenTelemetry or one of its plugins fails, the span is lost, but the call is not
+affected.
 """
 
 import sys
@@ -43,7 +44,7 @@ def end_span(call: CallState) -> None:
     span.set_attribute("registry.result", call.result)
     if call.status:
         span.set_attribute("http.response.status_code", call.status)
-    # A try that its caller has cancelled is no error. It has no ``failure``.
+    # A try that its caller has cancelled is not an error: its ``failure`` is empty.
     has_failed = call.failure or call.outcome not in ("", SUCCESS, CANCELLED)
     if call.status >= 400 or has_failed:
         span.set_attribute("error.type", call.result)
@@ -54,5 +55,5 @@ def end_span(call: CallState) -> None:
 
 @cache
 def _tracer() -> Any:
-    """Return the tracer, which also follows a provider that is configured later."""
+    """Return the tracer. It works even if the provider is configured later."""
     return sys.modules[_API].get_tracer("registry")

@@ -1,17 +1,17 @@
-"""Makes trial calls to half-open instances, with permits from a replica.
+"""Makes trial calls to ejected (half-open) instances, with permits from a replica.
 
     a call that could be a trial -> ask for a permit -> a later call uses it -> report
-                                          ^----------------- it passed ----------'
+                                           ^------------- the trial passed -------'
 
-No call waits for the registry, so the permit is fetched ahead. The replica limits the
-trial calls of all clients together. It forgets a permit that is not reported, so a
-client that has no use for its permit does nothing.
+No call waits for the registry, so the permit is fetched in advance. The replica limits
+the trial calls of all clients together. A permit expires if no outcome is reported for
+it, so a client need not return an unused permit.
 
-A permit would expire before the next call of a *quiet* client, which calls rarely. So
-such a client assumes that its next call comes after the same gap, and asks for a permit
-just before then. It does so only if the half-open instances have not changed for
-several gaps. So busy clients get the permits first, and few of a quiet client's calls
-are trial calls that fail.
+A *quiet* client calls a service so rarely that a permit would expire before its next
+call. Such a client assumes that the gap to its next call will equal its last gap, and
+asks for a permit just before that gap ends. It asks only if the set of half-open
+instances has not changed for several gaps. This way busy clients get the permits first,
+and few of a quiet client's calls are trial calls that fail.
 """
 
 import asyncio
@@ -38,13 +38,14 @@ from registry.client.picking.outcomes import CANCELLED, GIVEN_UP, HUNG, SUCCESS
 from registry.client.picking.picks import key_of
 from registry.client.watching.view import View
 
-# The pause after each request about trial calls. It limits the extra load that a client
-# puts on the registry.
+# The pause after each request for a permit, and after each report of a trial call. It
+# limits the extra load that a client puts on the registry.
 REQUEST_EACH_S = 0.25
 # The pause after a response without a permit, which is what most callers of a service
 # get.
 NO_PERMIT_PAUSE_S = 2.0
-# The pause if the replica is too old for permits, or the token may not report.
+# The pause after a refused request for a permit: either the replica's version has no
+# permits, or the token lacks the permission to report.
 REFUSED_PAUSE_S = 60.0
 # A client is quiet if the gap between two calls exceeds QUIET_GAP_S. A quiet client
 # asks for permits only when the half-open instances have not changed for
@@ -52,8 +53,8 @@ REFUSED_PAUSE_S = 60.0
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
-# The most half-open instances that one call considers. A replica accepts no more in one
-# request.
+# The maximum number of half-open instances that a request for a permit names. A replica
+# accepts no more than this.
 MAX_CANDIDATES = 10
 MAX_UNREPORTED = 1_000
 
@@ -92,7 +93,7 @@ class _Service:
     asks_from_s: float = 0.0
 
 
-# A trial call with its outcome, and its latency in seconds.
+# A finished trial call: its view, permit, outcome, latency in seconds, and FirstTry.
 _Ended = tuple[View, Permit, str, float, FirstTry | None]
 
 
@@ -124,7 +125,7 @@ class Trials:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Start asking and reporting, on the running loop."""
+        """Start the task that fetches permits and reports, on the running loop."""
         if self._task is None:
             self._loop = asyncio.get_running_loop()
             self._task = in_background(self._run(), name="registry trial calls")
@@ -142,7 +143,7 @@ class Trials:
     ) -> Permit | None:
         """Return a permit for a call that begins now, or request one for later.
 
-        ``is_suitable``: whether the call could go to an instance.
+        ``is_suitable`` returns True for an instance to which this call may be sent.
         """
         now_s, half_open = self._clock(), view.half_open
         with self._lock:
@@ -195,7 +196,8 @@ class Trials:
         Normally the report names the permit. But such a report cannot say "slow" or
         "hung", and the replica ignores it once the permit has expired. So slow, hung
         and late calls go into the regular batched report, which names the instance by
-        its address. So do calls that the caller cancelled or gave up.
+        its address. Calls that the caller cancelled or gave up also go into the batched
+        report.
         """
         ended = view, permit, outcome, took_s, first
         is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s
@@ -225,7 +227,8 @@ class Trials:
                 except RegistryError as error:
                     _log.debug("A request about a trial call failed: %s", error)
                 except Exception:
-                    # A defect must not end this task, or outcomes would be lost.
+                    # A bug must not end this task, or the outcomes of trial calls would
+                    # be lost.
                     _log.exception("A request about a trial call failed unexpectedly")
                 await asyncio.sleep(REQUEST_EACH_S)
 

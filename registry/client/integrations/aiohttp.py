@@ -4,7 +4,7 @@
         async with services.get("registry://billing/invoices") as response:
             ...
 
-An aiohttp session accepts only http URLs, so this class wraps one.
+An aiohttp session accepts only http URLs, so ``ServiceSession`` wraps such a session.
 """
 
 import errno
@@ -83,7 +83,7 @@ class ServiceSession:
         await self.close()
 
     async def close(self) -> None:
-        """Close the session, unless it was given."""
+        """Close the aiohttp session, unless the caller passed it in."""
         if self._is_own:
             await self._others.close()
 
@@ -137,8 +137,9 @@ class ServiceSession:
                     # Reading the body failed.
                     if error is response.content.exception():
                         call.outcome = outcome_of(error)
-                        # aiohttp may raise without having waited for data, so no read
-                        # may be on record. Record one that begins and ends now.
+                        # aiohttp may raise without having waited for data, so ``call``
+                        # may not have recorded any read yet. Record a read that begins
+                        # and ends now.
                         call.read_began()
                         call.read_ended()
                     raise
@@ -172,7 +173,7 @@ class ServiceSession:
         found = SERVICE_URL.fullmatch(text)
         if found is None:
             return None
-        # yarl has written the name in lower case.
+        # A URL object comes from yarl, which has converted the name to lower case.
         is_parsed = isinstance(url, URL)
         login = found[1] or ""
         name = url_name(found[2], keeps_case=not is_parsed, login=login)
@@ -268,19 +269,20 @@ class _Target:
     is_encoded: bool
 
     def at(self, instance: Instance) -> URL:
-        """Return the URL at an instance."""
+        """Return this URL with the instance's scheme and address."""
         text = f"{instance.scheme}://{self.user}{instance.netloc}{self.path}"
         return URL(text, encoded=self.is_encoded)
 
 
 def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
-    """Record a try that has raised; return True if another one has begun."""
-    if hop.is_queued:  # The caller's own pool is full.
+    """Record a try that raised an exception; return True if a retry has begun."""
+    # The request was still waiting for the caller's own connection pool.
+    if hop.is_queued:
         return attempts.failed(CANCELLED)
     if hop.is_redirected:  # The instance has handled the request.
         attempts.call.answered(hop.status_of(error))
         return False
-    # From ``raise_for_status``, or from the handshake of a WebSocket.
+    # This error comes from ``raise_for_status``, or from a WebSocket handshake.
     if isinstance(error, aiohttp.ClientResponseError) and 100 <= error.status < 600:
         return attempts.answered(error.status)
     is_reset = getattr(error, "errno", 0) in (errno.ECONNRESET, errno.EPIPE)

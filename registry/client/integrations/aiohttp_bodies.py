@@ -1,6 +1,7 @@
-"""Bodies that can be sent to another instance if the first one cannot be reached.
+"""Keeps request bodies open, so that a request can be retried at another instance.
 
-aiohttp closes the file of a request that failed, even if it has sent nothing.
+When a request fails, aiohttp closes the file that is its body, even if nothing was
+sent.
 """
 
 from typing import Any, Self
@@ -27,7 +28,7 @@ class Body:
 
 
 class _KeptOpen(aiohttp.Payload):
-    """A body that only ``end`` closes."""
+    """A payload that aiohttp cannot close. Only ``end`` closes it."""
 
     def __init__(self, payload: aiohttp.Payload) -> None:
         super().__init__(payload, headers=payload.headers)

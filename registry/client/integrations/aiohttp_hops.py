@@ -1,8 +1,8 @@
 """Follows a request to an instance through an aiohttp session, and keeps its cookies.
 
-The instances of a service share their cookies. aiohttp keeps cookies by host, and none
-for IP addresses. So this module stores them in the session's own jar, under a made-up
-host name that stands for the service.
+The instances of a service share their cookies. But aiohttp keeps cookies by host, and
+keeps none for IP addresses. So this module stores the cookies in the session's own jar,
+under a made-up host name that stands for the service.
 """
 
 import re
@@ -29,7 +29,7 @@ class Hop:
         url: URL,
         header: str,
     ) -> None:
-        """``header``: the caller's own Cookie header."""
+        """``header`` is the Cookie header that the caller has set, if any."""
         self.call, self.url = call, url
         self.timer: HeadersTimer | None = None
         self.is_redirected = False
@@ -64,7 +64,7 @@ class Hop:
         return "; ".join([*kept, self._header] if self._header else kept)
 
     def keep_cookies(self, response: aiohttp.ClientResponse) -> None:
-        """Keep the cookies of a response for the service, and not for its host."""
+        """Store a response's cookies under the service's name, not the host's."""
         if not response.cookies or not self.is_here(response.url):
             return
         cookies = {name: one.copy() for name, one in response.cookies.items()}
@@ -84,11 +84,12 @@ class Hop:
             url, status = URL(), 0
         if status and self.is_here(url):
             return status
-        # The instance redirected, and the request ended elsewhere or failed.
+        # The instance sent a redirect, and the request then failed or ended at another
+        # host. Count the redirect as the instance's status.
         return HTTPStatus.FOUND
 
     def is_here(self, url: URL) -> bool:
-        """Tell if a URL is at the instance."""
+        """True if a URL has the instance's scheme, host and port."""
         return url.is_absolute() and url.origin() == self.url.origin()
 
     def _of_service(self, url: URL) -> URL:

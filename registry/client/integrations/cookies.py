@@ -4,7 +4,7 @@ These libraries keep cookies by the host in the URL, which here is the name of t
 service. Three of their rules for hosts are wrong for services:
 
 - Cookies of ``shop`` would also go to the service ``eu.shop``.
-- A cookie for a domain would be refused, as the service has another name.
+- A cookie for a domain would be refused, as the service's name is not in that domain.
 - A ``Secure`` cookie would never be sent, as the URL does not begin with ``https``.
 """
 
@@ -12,7 +12,7 @@ import threading
 
 from registry.support.bounded_map import BoundedMap
 
-# The most recent cookies are remembered, up to this number for all services together.
+# How many of the most recent cookies are remembered, for all services together.
 MAX_COOKIES = 1_000
 
 
@@ -21,18 +21,19 @@ class ServiceCookies:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        # For each ``name=value`` the services that set it, and whether it is Secure.
+        # Maps each cookie (``name=value``) to the services that have set it, and for
+        # each service to whether the cookie is Secure.
         self._owners = BoundedMap[str, dict[str, bool]](MAX_COOKIES)
 
     def sent(self, service: str, header: str, *, is_https: bool) -> str:
-        """Return the Cookie header without the cookies that are not for the service."""
+        """Return the Cookie header with only the cookies that the service may get."""
         with self._lock:
             cookies = header.split("; ")
             return "; ".join([c for c in cookies if self._is_for(service, c, is_https)])
 
     def _is_for(self, service: str, cookie: str, is_https: bool) -> bool:
         owners = self._owners.get(cookie)
-        if owners is None:  # No service has set this cookie, so the caller has.
+        if owners is None:  # No service has set this cookie, so it is the caller's own.
             return True
         return service in owners and (is_https or not owners[service])
 

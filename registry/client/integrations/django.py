@@ -1,4 +1,4 @@
-"""Lets Django accept calls and health checks, which name the instance by its address.
+"""Lets Django accept calls and health checks whose Host header is an IP address.
 
 ALLOWED_HOSTS = ["shop.example.com", *own_hosts()]
 """
@@ -24,11 +24,11 @@ class _Interface(ctypes.Structure):
 def own_hosts() -> list[str]:
     """Return ``localhost`` and this machine's IP addresses, as in a Host header.
 
-    It does not ask the registry, so ``manage.py`` works without one.
+    This sends no request, so ``manage.py`` works without a registry.
     """
     try:
         found = list(_of_interfaces())
-    except OSError, TypeError:  # A sandbox forbids it, or this is Windows.
+    except OSError, TypeError:  # A sandbox forbids ``getifaddrs``, or this is Windows.
         found = _of_host_name()
     hosts = (f"[{one}]" if ":" in one else one for one in found)
     return list(dict.fromkeys(["localhost", "127.0.0.1", *hosts]))
@@ -44,7 +44,8 @@ def _of_interfaces() -> Iterator[str]:
             interface = _Interface.from_address(at)
             at, address = interface.next, interface.address
             head = ctypes.string_at(address, 2) if address else bytes(2)
-            # On macOS and BSD, the first byte is a length.
+            # On macOS and BSD, ``sockaddr`` has a length byte before the address
+            # family.
             is_linux = sys.platform == "linux"
             family = int.from_bytes(head if is_linux else head[1:], sys.byteorder)
             if family == socket.AF_INET:

@@ -1,10 +1,11 @@
-"""A gunicorn server that is listed while it runs. In ``gunicorn.conf.py``:
+"""Registers a gunicorn server while it runs. In ``gunicorn.conf.py``:
 
     when_ready = registered("billing", health_endpoint="/health")
 
-Workers come and go, so none of them can keep the registration. The master forks at any
-time, so it should have no thread: a worker would inherit the locks that the thread
-holds. So the master starts a helper process, ``registry.client.presence.helper``.
+Workers are replaced at any time, so no worker can keep the registration. The master
+forks at any time, so it should have no thread: a worker would inherit the locks that
+the thread holds. So the master leaves the registration to a helper process,
+``registry.client.presence.helper``.
 
 This module must not import ssl or asyncio, as gevent's workers patch them later.
 """
@@ -36,7 +37,8 @@ from registry.support.names.addresses import is_loopback
 # ``drain_s``.
 END_WITHIN_S = 6.0
 RESTART_EVERY_S = 5.0
-# After USR2, the time for the new master to register before the old one leaves.
+# After an upgrade by SIGUSR2, the old master waits this long before it deregisters, so
+# that the new master can register first.
 HANDOVER_S = 3.0
 
 _HELPER = (
@@ -61,7 +63,8 @@ def registered(
     """Return a ``when_ready`` hook that keeps the server registered while it runs.
 
     The arguments are those of ``AsyncRegistry.registered``; ``port`` and ``host``
-    default to gunicorn's ``bind``. Clients in the workers get ``name`` as their caller.
+    default to gunicorn's ``bind``. Clients in the workers use ``name`` as their caller
+    name.
     """
     # Validate the arguments and the setting now, so that an error points to the user's
     # line.
@@ -83,7 +86,7 @@ def registered(
 
 
 class _Helper:
-    """The master's side of the helper process.
+    """Starts and controls the helper process, from gunicorn's master.
 
     gunicorn reaps all child processes, so only the closed socket (``_link``) shows that
     the helper has ended.
@@ -104,13 +107,14 @@ class _Helper:
         # Set when SIGTERM arrives: the time at which the instance deregisters, and the
         # time at which gunicorn stops even if the helper has not ended.
         self._leave_at_s = self._stop_at_s = math.inf
-        # gunicorn has no hook in its main loop, and none before it stops its workers.
+        # gunicorn has no hook in its main loop, and no hook before it stops its
+        # workers. So wrap its methods.
         self._manage, server.manage_workers = server.manage_workers, self._on_turn
         self._terminate, server.handle_term = server.handle_term, self._on_term
         self._stop, server.stop = server.stop, self._on_stop
 
     def supervise(self) -> None:
-        """Keep the helper running with the present options."""
+        """Keep the helper process running, and send it the current options."""
         if self._is_refused and self._starts == 1:
             self._server.halt(f"{self._name} cannot be registered", 1)
         wanted = _wanted(self._server, _options[self._name])
@@ -133,7 +137,7 @@ class _Helper:
         self._sent = wanted
 
     def _on_turn(self) -> None:
-        """Run in each turn of gunicorn's main loop, so at least once a second."""
+        """Run in each iteration of gunicorn's main loop, at least once a second."""
         self._read(within_s=0.0)
         now_s = time.monotonic()
         if self._stop_at_s == math.inf:
@@ -179,7 +183,8 @@ class _Helper:
                 [sys.executable, "-P", "-c", _HELPER, *arguments],
                 pass_fds=[fd],
                 stdin=theirs.fileno(),
-                start_new_session=True,  # Only the master gets the terminal's signals.
+                # A new session, so that only the master gets the terminal's signals.
+                start_new_session=True,
             )
         self._link, self._sent, self._unread = ours, None, b""
         self._starts += 1
@@ -191,7 +196,7 @@ class _Helper:
                 self._link.sendall(msgspec.json.encode(order) + b"\n")
 
     def _read(self, *, within_s: float) -> None:
-        """Copy the helper's log to gunicorn's, until it ends or the time is over."""
+        """Forward the helper's log to gunicorn, until it exits or time is up."""
         until_s = time.monotonic() + within_s
         while self._link is not None:
             self._link.settimeout(max(0.0, until_s - time.monotonic()))

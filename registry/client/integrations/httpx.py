@@ -40,7 +40,7 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
         transport: httpx.AsyncBaseTransport | None = None,
         **options: Unpack[Options],
     ) -> None:
-        """``transport`` sends the requests; default: that of httpx."""
+        """``transport`` sends the requests; the default is httpx's own."""
         refuse(registry, Registry, "use RegistryTransport and httpx.Client")
         self._registry = registry
         self._options = checked(options)
@@ -88,7 +88,7 @@ class RegistryTransport(httpx.BaseTransport):
         transport: httpx.BaseTransport | None = None,
         **options: Unpack[Options],
     ) -> None:
-        """``transport`` sends the requests; default: that of httpx."""
+        """``transport`` sends the requests; the default is httpx's own."""
         advice = "use AsyncRegistryTransport and httpx.AsyncClient"
         refuse(registry, AsyncRegistry, advice)
         self._registry = registry
@@ -268,7 +268,11 @@ def _addressed(
 
 
 def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
-    """Tell the call when it has a connection, if it may wait long for a free one."""
+    """Keep the wait for a pooled connection from making ``call`` overdue.
+
+    If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` when the
+    request has got a connection.
+    """
     is_long = (request.extensions["timeout"].get("pool") or math.inf) >= MIN_OVERDUE_S
     if is_long and "trace" not in request.extensions:
         call.sent_s, request.extensions["trace"] = math.inf, partial(note, call)
@@ -285,7 +289,8 @@ async def _note_sent_async(call: Call, *_: object) -> None:
 def _has_own_host(headers: httpx.Headers, service: str) -> bool:
     """True if the caller has set ``Host``, even to the name of the service.
 
-    A ``Host`` that httpx adds is the first header; one of the caller's comes later.
+    The position shows who set it: httpx puts its own ``Host`` first, and the caller's
+    headers after it.
     """
     host = headers.get("Host", "")
     return bool(host) and (host != service or next(iter(headers)) != "host")

@@ -7,7 +7,7 @@ For a session of your own: ``session.mount("registry://", RegistryAdapter(regist
 
 requests prepares only http URLs. For other schemes it drops ``params`` before an
 adapter can see them. So importing this module extends ``PreparedRequest.prepare_url``
-to URLs of services. All other URLs are treated as before.
+to ``registry://`` URLs. All other URLs are treated as before.
 """
 
 import os
@@ -61,7 +61,7 @@ _TEXT_ENCODING = "latin-1" if vars(urllib3)["__version__"] < "2" else "utf-8"
 
 
 class ServiceSession(requests.Session):
-    """A session that also takes URLs of services. A forked child may go on using it."""
+    """A session that also accepts ``registry://`` URLs. It survives a fork."""
 
     def __init__(
         self,
@@ -98,13 +98,13 @@ class RegistryAdapter(BaseAdapter):
         adapter: BaseAdapter | None = None,
         **options: Unpack[Options],
     ) -> None:
-        """``adapter`` sends the requests; default: that of requests."""
+        """``adapter`` sends the requests; the default is an ``HTTPAdapter``."""
         refuse(registry, AsyncRegistry, "use a Registry")
         super().__init__()
         self._registry = registry
         self._options = checked(options)
-        # The default adapter keeps connections to 10 hosts. With round robin over 11
-        # instances, no connection would be reused.
+        # By default, requests keeps connections to only 10 hosts. With round robin over
+        # 11 instances, no connection would be reused.
         self._adapter = adapter or HTTPAdapter(pool_connections=100)
         self._cookies = ServiceCookies()
         self._pid = os.getpid()
@@ -120,8 +120,8 @@ class RegistryAdapter(BaseAdapter):
     ) -> Response:
         """Send the request to an instance of the service. Raises NoInstance.
 
-        ``proxies`` is ignored, so instances are always called directly. The session has
-        already added the proxies of the environment to that argument.
+        ``proxies`` is ignored, because the session has already merged the environment's
+        proxies into it, and instances must be called directly.
         """
         if self._pid != os.getpid():
             self.close()  # This closes only the child process's copies of the sockets.
@@ -204,7 +204,7 @@ class RegistryAdapter(BaseAdapter):
     def _addressed(
         self, request: PreparedRequest, service: str, call: Call
     ) -> PreparedRequest:
-        """Return the request for an instance."""
+        """Return a copy of the request, addressed to the picked instance."""
         there, instance = request.copy(), call.instance
         there.url = f"{instance.scheme}://{instance.netloc}{request.path_url}"
         there.headers.setdefault("Host", host_header(instance.netloc))
@@ -266,7 +266,7 @@ def _encoded(body: Any) -> Any:
 
 
 def _limit_reads(raw: Any, read_s: float | None) -> None:
-    """Replace the policy's timeout by the caller's own, for the body."""
+    """Set the caller's read timeout for the body, in place of the policy's timeout."""
     # After `Connection: close`, only the response still has the socket.
     with suppress(AttributeError, OSError):
         (raw.connection.sock or raw._fp.fp.raw._sock).settimeout(read_s)
@@ -290,7 +290,8 @@ def _outcome_of(error: OSError) -> str:
     Only the traceback tells whether the instance may have handled the request.
     """
     if not isinstance(error, requests.RequestException):
-        return CANCELLED  # For example, the file in ``verify`` is missing.
+        # The error is the caller's own, such as a missing file in ``verify``.
+        return CANCELLED
     causes = list(_causes(error))
     if any(
         frame.f_code.co_name in ("connect", "_new_conn")
@@ -338,10 +339,10 @@ def _origin(url: str) -> tuple[object, ...]:
 
 
 def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
-    """End the call when the body has been read, has broken off, or is closed.
+    """End the call when the body has been read, has failed, or is closed.
 
-    In each case urllib3 releases the connection. If the body breaks off, urllib3 does
-    so while it raises the error.
+    In each case urllib3 calls ``release_conn``, so that method is wrapped. If reading
+    the body fails, urllib3 calls it while it raises the error.
     """
     # Use a weak reference, so that a response that the caller drops is freed at once,
     # which ends its call.
@@ -376,10 +377,11 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
 
 @lru_cache
 def _with_watched_stream(base: Any) -> Any:
-    """Subclass a class of responses, to pass its streams through ``watched``.
+    """Return a subclass of ``base`` whose ``stream`` passes through ``watched``.
 
-    It takes a method to keep the response alive in ``get(url).raw.stream()``. A
-    function stored in the response could do that only with a reference cycle.
+    ``stream`` must be a real method, because its ``self`` keeps the response alive in
+    ``get(url).raw.stream()``. A function stored on the response would need a reference
+    cycle for that.
     """
 
     class HTTPResponse(base):  # type: ignore[misc]
@@ -398,7 +400,7 @@ def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:
     _prepare_http_url(self, f"http://service{found[3]}", params)
     rest = (self.url or "").removeprefix("http://service")
     # Quote the service name as requests quotes it in a redirect. Otherwise requests
-    # would take a redirect within the service for one to another host.
+    # would mistake a redirect within the service for a redirect to another host.
     self.url = f"{SCHEME}://{found[1] or ''}{requote_uri(found[2])}{rest}"
 
 

@@ -1,4 +1,4 @@
-"""A Starlette or FastAPI application that is listed while it runs.
+"""Registers a Starlette or FastAPI application while it runs.
 
     app = FastAPI(lifespan=registered("billing", port=8080, health_endpoint="/health"))
 
@@ -36,14 +36,16 @@ def registered(
     """Return a lifespan that keeps the application registered while it runs.
 
     The arguments are those of ``AsyncRegistry.registered``. Handlers find the client in
-    ``request.state.registry``. ``lifespan`` is your application's own. It starts
-    before the registration and ends after it, and its state is kept.
+    ``request.state.registry``. ``lifespan`` is your application's own lifespan, if it
+    has one. That lifespan starts before the registration and ends after it, and its
+    state is kept.
     """
 
     @asynccontextmanager
     async def living(app: Any) -> AsyncIterator[Mapping[str, Any]]:
         registry = AsyncRegistry(urls)
-        # The application's own lifespan may call services before the registration.
+        # Set the caller name now, because the application's own lifespan may call
+        # services before the registration.
         registry.registrations.caller.registered(name, is_kept=True)
         async with (
             registry,

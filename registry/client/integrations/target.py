@@ -1,4 +1,4 @@
-"""URLs such as ``registry://billing/invoices``: a path of any instance of a service.
+"""Parses URLs such as ``registry://billing/invoices``, which name a service.
 
 All integrations treat a request to such a URL in the same way:
 
@@ -6,7 +6,8 @@ All integrations treat a request to such a URL in the same way:
 - The policy of the service picks the instance, by the headers of the request.
 - With ``registry://db;tag=leader/``, each try goes to an instance with that tag.
 - ``Attempts`` decides whether the request is sent again.
-- Redirects to the instance's own address, and cookies, belong to the service.
+- A redirect to the instance's own address is a redirect within the service, and all
+  instances of a service share their cookies.
 """
 
 import re

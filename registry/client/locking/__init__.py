@@ -1,1 +1,1 @@
-"""Locks and elections: acquire, renew, and give up before the registry's TTL ends."""
+"""Locks and elections: acquires and renews a lock, and stops work before it expires."""

@@ -6,8 +6,9 @@ Losing the lock cancels an ``async with`` block. A thread cannot be interrupted,
 ``with`` block must check its lock. In both cases, the lock is released after the work
 has ended.
 
-If SIGTERM has stopped the work, the error is held back until the program has got the
-signal. So a program without a handler ends as usual, and not with a traceback.
+On SIGTERM, the library first stops the work, and then passes the signal on to the
+program. LockLost is raised only after that, so that a program without a signal handler
+exits as usual, and not with a traceback.
 """
 
 import asyncio
@@ -34,9 +35,9 @@ from registry.client.locking.locks import Locks, Run
 from registry.client.signals import DEPARTURES
 from registry.client.unentered import Reminder
 
-# A block may keep running after the loss of its lock has cancelled it. It is then
-# cancelled again after this share of the TTL, or shortly before the registry can give
-# the lock to another client, whichever is later.
+# A block may keep running after it was cancelled because its lock was lost. It is then
+# cancelled again after this fraction of the TTL, or shortly before the registry can
+# give the lock to another client, whichever is later.
 AGAIN_SHARE = 1 / 5
 _SIGNAL_LOOK_S = 0.05
 
@@ -153,10 +154,11 @@ class LockBlock:
                         with suppress(ClientClosed):
                             run(contender.release())
         except LockLost, ClientClosed:
-            # After a SIGTERM, delay this error until the program has got the signal, so
-            # that it ends without a traceback. Only the outermost lock block may wait
-            # here: the library holds the signal back until the outer blocks have ended,
-            # and it is this error that ends them.
+            # After a SIGTERM, delay this error until the library has passed the signal
+            # on to the program, so that the program exits without a traceback. Only the
+            # outermost lock block may wait here. An inner block would deadlock: the
+            # signal is held back until the outer blocks have ended, and this error is
+            # what ends them.
             while _nesting.depth == 1 and DEPARTURES.holds_signal:
                 time.sleep(_SIGNAL_LOOK_S)
             raise
@@ -185,7 +187,7 @@ class _Canceller:
     """
 
     def __init__(self) -> None:
-        # Set while the block runs.
+        # The task that runs the block; None outside the block.
         self._task: asyncio.Task[Any] | None = None
         self._cancels = 0
         self._again: asyncio.TimerHandle | None = None

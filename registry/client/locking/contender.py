@@ -2,11 +2,12 @@
 
     PUT --409--> wait until the lock is free --> PUT --200--> renew ... --> DELETE
 
-Each contender has an id of its own. So a request that was delayed on its way cannot
-release a later grant.
+A *contender* is one attempt to get and hold a lock. Each contender has its own id, so a
+delayed request cannot release a later grant of the same lock.
 
-Only ``release`` lets a lock pass on early, because only its caller knows that the work
-has stopped. The other methods merely tell the holder to stop, and end the renewals.
+Only ``release`` frees a lock before its TTL ends, because only its caller knows that
+the work has stopped. The other methods merely tell the holder to stop, and end the
+renewals.
 """
 
 import asyncio
@@ -57,8 +58,8 @@ ELECTION_PREFIX = "leader:"
 RELEASE_S = 3.0
 # How long ``stop`` waits for the work to end and the lock to be released.
 STOP_S = 3.0
-# A candidate logs a warning after its instance has been unlisted for this long. Most
-# unlisted candidates are only starting.
+# A candidate in an election logs a warning after its instance has been unlisted for
+# this long. It does not warn at once, as most unlisted instances are just starting.
 UNLISTED_S = 5.0
 
 _log = logging.getLogger("registry.client")
@@ -75,8 +76,8 @@ class Group:
     def end(self, why: str) -> list[asyncio.Future[None]]:
         """Stop all contenders of the group, and admit no more.
 
-        Return a future for each, which is done when its lock is released, or after
-        STOP_S at the latest.
+        Return a future for each contender, which is done when its lock is released, or
+        after STOP_S at the latest.
         """
         self.why_ended = self.why_ended or why
         return [one.stop(why) for one in tuple(self.members)]
@@ -106,8 +107,9 @@ class Contender:
         ``on_change`` is called on the event loop after each renewal, and when the lock
         is lost. If it raises an exception, the lock is lost.
 
-        In an election, ``service_id`` is the candidate. If ``address()`` is not empty,
-        the candidate leads only while that id is registered at that address.
+        In an election, ``service_id`` is the id of the candidate's registration. If
+        ``address()`` is not empty, the candidate leads only while that id is registered
+        at that address.
         """
         _check_name(name, is_election=bool(service_id))
         self._requests = requests
@@ -396,10 +398,10 @@ class Contender:
             self._set_over()
 
     async def _send_release(self) -> None:
-        """Send the release. A former holder keeps trying until an outage ends.
+        """Send the release. If the lock was held, keep trying throughout an outage.
 
-        The registry does not count an outage against the TTL, so the lock would still
-        be held afterwards.
+        The registry does not count an outage against the TTL, so without a release the
+        lock would still be held afterwards.
         """
         try:
             async with asyncio.timeout(self._ttl_s):
@@ -414,7 +416,7 @@ class Contender:
 
 
 class _Waiter:
-    """Waits between two requests for a lock, and logs each unusual cause once."""
+    """Waits between two requests for a lock, and logs each unusual refusal once."""
 
     def __init__(self, requests: LockRequests, name: str, ttl_s: float) -> None:
         self._requests = requests
@@ -422,10 +424,11 @@ class _Waiter:
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
         self._rotation = Rotation()
-        # When the wait began, or when the waiter last finished an ordinary wait, in
-        # which another client held the lock. ``UNLISTED_S`` counts from this time.
+        # The time from which ``UNLISTED_S`` counts: when this waiter was created, or
+        # when it last finished waiting for another client to free the lock.
         self._usual_s = requests.clock()
-        # This pause grows while a replica shows the lock as free, but then refuses it.
+        # The pause before the next try. It grows while a replica shows the lock as
+        # free, but refuses to grant it.
         self._pause_s = 0.0
 
     def goes_on_after(self, error: RegistryError) -> bool:
@@ -451,8 +454,8 @@ class _Waiter:
             self._logged.add(code)
             _log.warning("Still waiting for the lock %s: %s", self._name, error)
         # An unlisted instance cannot win an election, and one drain can unlist
-        # thousands of candidates. So they do not poll while another instance leads:
-        # they wait until the lock is free.
+        # thousands of candidates. To spare the registry, unlisted candidates do not
+        # poll while another instance leads: they wait until the lock is free.
         if code != "not_listed" or not await self._until_free():
             await pause()
 

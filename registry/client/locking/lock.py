@@ -1,11 +1,11 @@
 """A lock as its holder sees it, and how long the holder may rely on it.
 
-    sent               a quarter of the TTL   two thirds           the whole TTL
-    |-- acknowledged --|-- the next renewal --|-- the work stops --|-- it passes on
+    request sent       a quarter of the TTL   two thirds           the whole TTL
+    |-- acknowledged --|-- the next renewal --|-- the work stops --|-- the lock is free
 
-The holder counts from the sending of the last acknowledged request. The registry counts
-from that request's arrival, which is later. So the holder learns of a loss first (K3 in
-docs/internals/locks.md).
+The holder measures the TTL from when it sent the last acknowledged request. The
+registry measures it from that request's arrival, which is later. So the holder
+considers the lock lost before the registry frees it (K3 in docs/internals/locks.md).
 """
 
 import math
@@ -18,16 +18,16 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
-# When this share of the TTL has passed without a renewal, the program must have got
-# LockLost, because the registry will soon give the lock to another client.
+# When this fraction of the TTL has passed without a renewal, LockLost must already have
+# been raised, because the registry will soon give the lock to another client.
 LAST_SHARE = 9 / 10
-# How often a holder checks by the clock whether its lock is still valid. One long timer
-# would not do, as timers stand still while a machine is suspended.
+# How often a holder checks the clock to see whether its lock is still valid. One long
+# timer would not work, as timers stop while a machine is suspended.
 LOOK_S = 0.25
 
 
 def steady_s() -> float:
-    """Return monotonic time that also passes while the machine is suspended."""
+    """Return a monotonic time that also advances while the machine is suspended."""
     if sys.platform == "linux":
         return time.clock_gettime(time.CLOCK_BOOTTIME)
     elif sys.platform == "darwin":
@@ -42,7 +42,8 @@ class Lock:
     - ``fence``: the fencing token; each later grant has a higher value. Send it with
       each write, and let the resource refuse a value lower than the highest that it has
       seen.
-    - ``lost``: this ``threading.Event`` is set once the work must stop, for good.
+    - ``lost``: this ``threading.Event`` is set when the lock is lost and the work must
+      stop. It is never cleared.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class Lock:
 
     @property
     def is_held(self) -> bool:
-        """False after a loss. This reads the clock, so it is correct after a pause."""
+        """False once the lock is lost, even right after the process was paused."""
         return self.valid_for_s > 0
 
     def check(self) -> None:
@@ -99,16 +100,16 @@ class Lock:
             raise LockLost(f"the lock {self.name} is lost: {self._why}")
 
     def renewed(self, sent_s: float) -> None:
-        """For the library: a renewal was acknowledged. A lost lock stays lost."""
+        """Internal: record an acknowledged renewal. A lost lock stays lost."""
         if self.is_held:
             self._sent_s, self._failure = max(self._sent_s, sent_s), ""
 
     def not_renewed(self, failure: str) -> None:
-        """For the library: a renewal is overdue or has failed."""
+        """Internal: record why a renewal is overdue or has failed."""
         self._failure = failure
 
     def lose(self, why: str) -> None:
-        """For the library: mark the lock as lost. Only the first reason is kept."""
+        """Internal: mark the lock as lost. Only the first reason is kept."""
         if self.is_held:
             self._why = why or "it was given up"
         if self._pid == os.getpid():

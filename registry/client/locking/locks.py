@@ -34,7 +34,10 @@ class Locks:
         on_change: Callable[[Lock], None],
         group: Group | None = None,
     ) -> Contender:
-        """Return a contender that also ends with ``group``. Raises InvalidRequest."""
+        """Create a contender that stops when the client closes or ``group`` ends.
+
+        Raises InvalidRequest.
+        """
         return Contender(
             self._requests,
             name,

@@ -1,11 +1,12 @@
-"""The requests of all locks of one client.
+"""Sends the HTTP requests for all locks of one client.
 
-A holder's requests must arrive in time, whatever else the client does. So they use
-connections of their own and no retry budget, and they are hedged: if a replica is slow,
-the next one is asked as well.
+A holder's renewals and releases must arrive in time, whatever else the client does. So
+they have their own connections, are not limited by the retry budget, and are hedged: if
+a replica is slow, the same request also goes to the next replica.
 
-Blocking reads take a connection each, so their number is bounded. Waiters for the same
-lock form a queue, and only the first of them keeps asking.
+Each blocking read takes a connection, so the number of blocking reads is limited.
+Waiters for the same lock form a queue, and only the first waiter keeps asking the
+registry.
 """
 
 import asyncio
@@ -23,30 +24,32 @@ from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.locking.lock import steady_s
 from registry.support.backoff import jittered
 
-# The most blocking reads that one client keeps open to watch the locks that it holds.
-# The locks that it waits for have a separate limit of the same size.
+# The maximum number of blocking reads with which one client watches the locks that it
+# holds. Reads for the locks that it waits for have a separate limit of the same size.
 MAX_WATCHES = 64
-# A blocking read of a lock waits for a time between these two limits; a waiter uses the
-# lock's TTL. If a replica hangs, the read times out 3 s after that wait, so a waiter
-# may get the lock about one TTL late. A holder is not affected, as its renewals also
-# tell it of a loss.
+# The bounds of the wait time of a blocking read of a lock. Within these bounds, a
+# waiter uses the lock's TTL. If a replica hangs, the read times out 3 s after the wait
+# time, so a waiter may get the lock about one TTL late. A holder is not affected, as it
+# also learns from its renewals that the lock is lost.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
-# The mean pause after a failure, and while the instance of a candidate is not listed.
+# The mean pause before a retry, after a failure or while a candidate's instance is
+# unlisted.
 PAUSE_S = 0.5
-# A replica gets this share of the TTL to answer before the next one is asked, too.
+# A replica gets this fraction of the TTL, within the two bounds, to respond. Then the
+# request is also sent to the next replica.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
 # During an outage, a release is retried in the background even after the lock's TTL.
 # One client keeps at most MAX_LATE such releases, sends requests for at most
 # MAX_LATE_ASKING of them at a time, and gives each up after LATE_S. A lock that is not
 # released expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
-# These statuses end the retries of a release that has failed for a whole TTL. They show
-# that the registry is up, so the lock will expire by its TTL.
+# The statuses that stop the retries of a late release (see ``release_late``). They show
+# that the registry is up again, so the lock will expire by its TTL.
 _DENIED = (401, 403, 405)
 
 
 class Shown(msgspec.Struct):
-    """The fields of a lock's document that are needed here."""
+    """The fields that the client uses from the registry's description of a lock."""
 
     state: str
     fence: int = 0
@@ -68,8 +71,8 @@ class LockRequests:
         self.clock = clock
         self.watches_of_holders = asyncio.Semaphore(MAX_WATCHES)
         self._watches_of_waiters = asyncio.Semaphore(MAX_WATCHES)
-        # Only an operator can end a pending upgrade, so that error is raised at once
-        # instead of being retried.
+        # The error ``upgrade_pending`` lasts until an operator finalizes the upgrade,
+        # so it is raised at once instead of being retried.
         self._asker = asker.sibling(final_code="upgrade_pending")
         self._queues = weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock]()
         self._late = 0
@@ -140,7 +143,7 @@ class LockRequests:
                         raise result
                     failure = str(result)
                 on_failure(failure)
-                if turn + 1 >= len(urls):  # All have been tried, so slow down.
+                if turn + 1 >= len(urls):  # All replicas have been tried, so slow down.
                     await pause(began_s + hedge_s / 2 - now_s())
         finally:
             for one in tries:
@@ -182,7 +185,8 @@ class LockRequests:
     async def until_free(self, name: str, ttl_s: float) -> bool:
         """Wait until the lock is free; return False if it was free from the start.
 
-        After an error, or with too many watches open, only pause and return True.
+        After an error, or if MAX_WATCHES blocking reads are already open, just pause
+        and return True, so that the caller tries again.
         """
         if self._watches_of_waiters.locked():
             await pause(MIN_WATCH_S)
@@ -206,7 +210,7 @@ def path_of(name: str) -> str:
 
 
 def is_not_held(error: RegistryError) -> bool:
-    """Tell if the registry says that the contender does not hold the lock."""
+    """True if the registry responded that this contender does not hold the lock."""
     return isinstance(error, Refused) and error.code == "lock_not_held"
 
 

@@ -1,19 +1,23 @@
-"""Client-side circuit breakers: a caller avoids sick instances without the registry.
+"""Client-side circuit breakers: a caller ejects failing instances on its own.
 
-    used --sick, by ``selection.outliers``--> avoided --the wait ends--> one trial call
-      ^                                          ^--------- it fails ----------'|
-      '------------------------------------------------------ it passes --------'
+    used --an outlier (``selection.outliers``)--> ejected --time is up--> one trial call
+     ^                                               ^-------- it fails --------'|
+     '----------------------------------------------------------- it passes -----'
 
-A caller may wait long before it gives up. So *late* calls count as consecutive
-failures until the instance's next success. They are not reported. They move routing
-keys to other instances only after a call has really failed, so that a short pause moves
-no keys. While a trial call waits, its instance gets no other call, whichever breaker
-has ejected it. Otherwise trial calls would take all workers of a caller without a
-timeout.
+A caller may wait a long time before it gives up on a call. So a *late* call, which has
+waited for LATE_S, counts as a consecutive failure until the instance's next success.
+Late calls are not reported to the registry. With consistent hashing, they move the
+instance's routing keys elsewhere only after a call has really failed, so that a short
+pause of the instance moves no keys.
 
-The peers of an instance are the other instances that this caller has called. Without
-peers, the caller avoids nothing. The caller forgets an instance while the registry's
-shared breaker is in charge of that instance.
+While a trial call waits for its response, its instance gets no other call. That holds
+whether the client's breaker or the registry's has ejected the instance. Otherwise, in a
+caller without timeouts, hanging trial calls would tie up all workers.
+
+An instance is compared with its *peers*: the other instances that this caller has
+called. An instance without peers is never ejected. While the registry's shared breaker
+has ejected an instance, or is disabled for it, the caller keeps no statistics on that
+instance.
 """
 
 import logging
@@ -47,8 +51,8 @@ from registry.state.catalog.policies.policy import (
 )
 
 LATE_S, MAX_LATE = 0.5, 64
-# After this time, a call that may be a long poll or a quiet stream is compared with the
-# calls to other instances.
+# A call that may be a long poll or an idle stream is checked for hanging only after it
+# has waited this long. The check compares it with the calls to other instances.
 HANGS_S = 30.0
 # The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.
 MAX_WAIT_S = 30.0
@@ -66,7 +70,7 @@ _log = logging.getLogger("registry.client")
 
 @dataclass(slots=True, eq=False)
 class _Record:
-    """This caller's calls to one registration."""
+    """Statistics on this caller's calls to one registration."""
 
     instance: Instance
     window: SlidingWindow
@@ -74,7 +78,7 @@ class _Record:
     # The running calls that began after the last success, oldest first.
     waiting: dict[CallState, None] = field(default_factory=dict)
     compared_s: float = -math.inf
-    # When the most recent call ended, if the caller gave up waiting for that call.
+    # The end time of the most recent call, if the caller gave up waiting for that call.
     # Otherwise infinity.
     given_up_s: float = math.inf
 
@@ -87,8 +91,8 @@ class _Record:
 class _Ejection:
     wait_s: float
     until_s: float
-    # False while the only evidence against the instance is calls that are still waiting
-    # for their responses.
+    # False if the instance is ejected only because of late calls, which are still
+    # waiting for their responses.
     is_proven: bool
     # When the first trial call began. Every call that began since then counts as a
     # trial call, even if it is a streaming call that ends several ejection periods
@@ -115,7 +119,7 @@ class Avoidance:
         self._hung_calls = HungCalls()
         self._keys = ServiceKeys()
         self._passed_s = -math.inf
-        # The time from which ``avoided`` may return a different result.
+        # The earliest time at which the result of ``avoided`` can change.
         self.changes_s = math.inf
 
     def update(self, entries: Mapping[str, Entry], settings: BreakerSettings) -> None:
@@ -150,7 +154,8 @@ class Avoidance:
     def awaits_trial(self, key: str) -> bool:
         """True if a trial call to this registration still waits for its response.
 
-        If the shared breaker has closed and stays so, other trial calls have passed.
+        The trial call is disregarded if it has waited for HANGS_S and the registry's
+        breaker has closed, because other trial calls must have passed meanwhile.
         """
         call = self._trials.get(key)
         entry = call and self._entries.get(call.instance.address)
@@ -164,7 +169,7 @@ class Avoidance:
     def begins_row(self, key: str) -> bool:
         """True if the instance has just failed for the second time in a row.
 
-        False if no more instances may be ejected.
+        The result is always False once the limit of ejected instances is reached.
         """
         record, has_room = self._records.get(key), len(self._ejections) < self._limit
         return has_room and record is not None and record.window.consecutive == 2
@@ -193,14 +198,18 @@ class Avoidance:
     def is_overdue(
         self, key: str, call: CallState, limit_s: float, now_s: float
     ) -> bool:
-        """Judge a call that still waits. ``limit_s`` is the registry's; 0: unknown."""
+        """True if a call that still waits for its instance has waited too long.
+
+        ``limit_s`` is the registry's threshold for overdue calls, or 0 if it is
+        unknown.
+        """
         waited_s = min(call.waited_s(now_s), now_s - call.sent_s)
         if limit_s and not call.outcome:
             return self._hung_calls.is_overdue(waited_s, limit_s, call.path)
         return waited_s >= HANGS_S and self._hangs(key, call, waited_s, now_s)
 
     def _hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
-        """Judge a call that may be a long poll or a quiet stream.
+        """True if a call that may be a long poll or an idle stream is hanging.
 
         Such a call hangs only if other instances have responded meanwhile, and its own
         instance has not.
@@ -212,9 +221,9 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # A caller that makes one call at a time cannot have a success elsewhere while
-        # it waits for this call. So if it gave up on its previous call to this
-        # instance, too, count the successes since then.
+        # A caller that makes one call at a time cannot have a success at another
+        # instance while it waits for this call. So if it also gave up on its previous
+        # call to this instance, count the successes since that previous call ended.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
@@ -309,7 +318,9 @@ class Avoidance:
             return
         rule, late = (self._settings, record.window, now_s), record.late(now_s)
         if not reason_to_eject(*rule, overdue=len(late)):
-            return  # The instance is no suspect, so skip the costly peer comparison.
+            # The instance is not failing enough, so skip the costly comparison with
+            # peers.
+            return
         peers, record.compared_s = self._peers(record, now_s), now_s
         if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(late))):
             return
@@ -341,7 +352,7 @@ class Avoidance:
         return list(islice(called, MAX_PEERS))
 
     def _judges(self, instance: Instance) -> bool:
-        """Tell if this client-side breaker may eject the instance.
+        """True if this client-side breaker may eject the instance.
 
         It may not if the instance is gone or unhealthy, or if the registry's shared
         breaker has ejected the instance or is disabled for it.

@@ -1,6 +1,7 @@
-"""What is known about one try of a call, while it runs and at its end.
+"""The state of one try of a call: its timing, its progress and its outcome.
 
-Only the time in which a call waits for its instance counts against that instance:
+Only the time in which a call waits for its instance counts against that instance. The
+arrows are the methods that start and stop the clock:
 
     connect, write --pause--> the caller makes more of the upload --resume--> write
     wait for the headers --answered--> the caller works
@@ -28,7 +29,8 @@ class CallState:
 
     # The routing key.
     key = ""
-    # The path and query of an HTTP request; empty for a ``with`` block.
+    # The path and query of an HTTP request. Empty for a call made with
+    # ``Registry.call``.
     path = ""
     outcome, status = "", 0
     # Why the try got no response, even if the instance is not to blame.
@@ -38,25 +40,25 @@ class CallState:
     # True for a trial call. Its instance is ejected by the circuit breaker, and
     # therefore not listed.
     is_trial = False
-    # When the request left the caller's own pool of connections, if it may have waited
-    # there. It may be infinite until then.
+    # When the request got a connection from the caller's own pool. It is set only if
+    # the request may have to wait for that pool, and may be infinity during the wait.
     sent_s = 0.0
     answered_s = 0.0
     # True once the call has been reported as overdue.
     is_overdue = False
     # True while the instance waits for more of the request.
     waits_for_caller = False
-    # True if the caller has not written or read for ``LONG_PAUSE_S``.
+    # True if the caller has at some point not written or read for ``LONG_PAUSE_S``.
     has_paused = False
     # True if the response body is known to be finite. Otherwise a silent body may be an
     # idle stream rather than a hung call; see ``bodies``.
     must_end = False
-    # True if the body's type says that it is a stream.
+    # True if the response's Content-Type is that of a stream.
     is_stream = False
     # A hash that identifies the request. It is set only if the response has neither a
     # length nor the content type of a stream.
     request_hash = 0
-    # When the present wait for the body began; 0 if there is none.
+    # When the current wait for more of the body began; 0 if the caller is not waiting.
     reading_s = 0.0
     # The time from the headers to the latest chunk, and whether the body is complete.
     flowed_s, is_complete = 0.0, False
@@ -124,7 +126,10 @@ class CallState:
         self.reading_s = self.stalled_s = 0.0
 
     def waited_s(self, now_s: float) -> float:
-        """Return how long the call has waited for headers or more of a finite body."""
+        """Return how long the call has now been waiting for its instance.
+
+        Only a wait for the headers, or for more of a body that must end, counts.
+        """
         if self.waits_for_caller:
             return 0.0
         if not self.outcome:

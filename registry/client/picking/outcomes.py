@@ -1,6 +1,6 @@
-"""Maps the exception of a call to an outcome for the registry. Pure.
+"""Maps the exception of a call to the outcome that is reported to the registry.
 
-It works with every HTTP library without importing it, as it compares the names of the
+This works with every HTTP library without importing it, by comparing the names of the
 exception classes.
 """
 
@@ -11,14 +11,15 @@ SUCCESS = "success"
 CANCELLED = "cancelled"
 # A response whose status the policy ignores. Only batched reports have this outcome.
 IGNORED = "ignored"
-# The caller gave up on a call that had hung, or on one that had not. Only batched
-# reports have these outcomes.
+# The caller gave up waiting for a call. The outcome is HUNG if the call was judged to
+# be hanging, and otherwise GIVEN_UP. Only batched reports have these outcomes.
 HUNG, GIVEN_UP = "hung", "given_up"
 # A call that timed out after waiting far longer than successful calls take. It counts
 # as hung, and not as a long poll.
 HUNG_TIMEOUT = "hung_timeout"
-# A call that still waits: it has just become overdue, it is still overdue, or the
-# client does not know yet when calls to its service are overdue.
+# Outcomes for a call that is still waiting for its response. OVERDUE: it has just
+# become overdue. WAITING: it was reported as overdue before. UNJUDGED: the client does
+# not know the service's threshold for overdue calls yet.
 OVERDUE, WAITING, UNJUDGED = "overdue", "waiting", "unjudged"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
@@ -90,7 +91,7 @@ def outcome_of(error: BaseException | None) -> str:
 
 
 def _of_last_try(error: BaseException) -> BaseException:
-    """Return the error in the MaxRetryError of urllib3, which requests wraps again."""
+    """Unwrap the cause from urllib3's MaxRetryError, which requests may wrap."""
     for one in (error, *error.args):
         reason = getattr(one, "reason", None)
         if type(one).__name__ == "MaxRetryError" and isinstance(reason, Exception):
@@ -99,7 +100,7 @@ def _of_last_try(error: BaseException) -> BaseException:
 
 
 def ends_a_wait(error: BaseException) -> bool:
-    """True if the error is a cancellation of a call that waited for its instance.
+    """True if ``error`` cancelled a call that was waiting for its instance.
 
     False if the call was still waiting for a free connection of the caller's own pool.
     """

@@ -1,4 +1,4 @@
-"""The options of a pick, and the instances that picks avoid for a moment. Pure."""
+"""The options of a pick, and the unreachable instances that picks avoid for a while."""
 
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, Protocol
@@ -19,7 +19,7 @@ Tags = tuple[str, ...]
 
 
 class _Default(str):
-    """Marks a default argument, so that ``is`` tells it from an equal plain string."""
+    """A default argument, which ``is`` can distinguish from an equal plain string."""
 
 
 # Round robin, unless the service's policy names another algorithm.
@@ -27,7 +27,10 @@ BY_POLICY: str = _Default(ROUND_ROBIN)
 
 
 class Tried(list[str]):
-    """The addresses that a call has tried. As ``exclude``, it makes a pick a retry."""
+    """The addresses that a call has tried.
+
+    A pick that gets this type as ``exclude`` counts as a retry.
+    """
 
     # The tried addresses to which the call could not connect.
     unreached: tuple[str, ...] = ()
@@ -41,22 +44,22 @@ class Headers(Protocol):
 
 
 class Unreachable:
-    """The instances of one service that could not be reached a moment ago.
+    """The instances of one service to which a connection has recently failed.
 
     A dead instance stays listed until its lease ends, or until enough callers have
     reported it. If it were not avoided, it would get its full share of the calls.
 
-    An instance returns after ``AVOIDED_S``, after a call that reached it, or when the
-    list shows a change of it, such as a new registration.
+    An instance is used again after ``AVOIDED_S``, after a call has reached it, or when
+    its entry in the list changes, for example by a new registration.
 
-    An instance that returns only because the time has passed is *doubtful*. A call that
-    could not connect tries the other instances first, or several dead instances would
-    use up all its tries.
+    An instance that is used again only because ``AVOIDED_S`` has passed is *doubtful*.
+    After a failed connection, a call retries at doubtful instances last. Otherwise
+    several dead instances could use up all its tries.
     """
 
     def __init__(self) -> None:
-        # By address, oldest first: until when the instance is avoided, and the instance
-        # as it was listed.
+        # Maps each address to the time until which it is avoided, and to the instance
+        # as it was listed when the connection failed. The oldest entry comes first.
         self.avoided: dict[str, tuple[float, Instance]] = {}
         self._present: list[Instance] | None = None
         self.doubtful: dict[str, Instance] = {}
@@ -77,7 +80,10 @@ class Unreachable:
             self._present = None
 
     def forget_gone(self, listed: Collection[str]) -> None:
-        """Forget unlisted doubtful addresses, as no call would ever clear them."""
+        """Forget doubtful addresses that are not in ``listed``.
+
+        They get no more calls, so nothing else would ever remove them.
+        """
         self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
 
     def present(self, now_s: float) -> list[Instance]:
@@ -116,7 +122,7 @@ def addresses_of(exclude: Collection[str]) -> set[str]:
 
 
 def _canonical(address: str) -> str:
-    """Return the text of ``Instance.address`` for any spelling of it."""
+    """Normalize ``host:port`` to the form that ``Instance.address`` has."""
     host, _, port = address.rpartition(":")
     if not (host and port.isascii() and port.isdigit() and len(port) < 6):
         return address
@@ -124,8 +130,9 @@ def _canonical(address: str) -> str:
 
 
 def key_of(instance: Instance) -> str:
-    """Return the registry's key for an instance, so that client and registry agree.
+    """Return the string by which the registry identifies an instance.
 
-    Both must hash a routing key to the same instance.
+    The client must use the same string, so that both hash a routing key to the same
+    instance.
     """
     return f"{instance.host}:{instance.port}"

@@ -2,7 +2,8 @@
 
 import threading
 
-# The retries that a caller starts with, and the most retries that it can save up.
+# RESERVE is the number of retries that a caller starts with. MAX_SAVED is the largest
+# number of retries that it can save up.
 RESERVE, MAX_SAVED = 10, 100
 
 

@@ -3,11 +3,12 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-A lane caches the pool for one share of a traffic split, without the unreachable and
-sick instances. It is valid until those instances or the service change, so most picks
-do not need the chooser. The calls that a sick instance would have got stay in its group
-and zone. Otherwise one caller could send all calls to a canary, or the calls for the
-leader to a follower.
+A *lane* caches the pool for one share of a traffic split. It leaves out the unreachable
+instances, and the *sick* instances, which the client's own breakers have ejected. A
+lane is valid until those instances or the service change, so most picks do not need the
+chooser. The calls that a sick instance would have got go to other instances of the same
+group and zone. Otherwise one caller's breakers could send all its calls to a canary, or
+the calls for the leader to a follower.
 """
 
 import math
@@ -63,8 +64,8 @@ from registry.state.catalog.policies.policy import (
 )
 from registry.state.catalog.records import ServiceView, view_of
 
-# The most cached pools of instances (lanes). Each share of a traffic split needs a
-# lane, and a policy has at most 512 shares.
+# The maximum number of cached pools (lanes); at this limit the cache is cleared. Each
+# share of a traffic split needs a lane, and a policy has at most 512 shares.
 MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -94,11 +95,12 @@ class _Lane(msgspec.Struct):
     # The instances to try first, usually in the caller's zone. None if no instance can
     # be picked.
     near: _Side | None = None
-    # The other zones, if the caller's zone keeps only ``share`` of its calls.
+    # The instances in other zones. They are set only if the caller's zone gets just the
+    # fraction ``share`` of the calls.
     far: _Side | None = None
     share: float = 1.0
-    # When the lane expires because the weights of instances in slow start grow; 0 if
-    # there are no such instances.
+    # When this cached pool expires, because the weights of instances in slow start keep
+    # growing. 0 if no instance is in slow start.
     until_s: float = 0.0
 
 
@@ -106,22 +108,23 @@ class Router:
     """Picks instances of one service. The lock of the service's view protects it."""
 
     def __init__(self, name: str, random: Random) -> None:
-        """``random``: uniform in [0, 1)."""
+        """``random`` returns uniformly distributed numbers in [0, 1)."""
         self._name = model.ServiceName(name)
         self._routing = Routing(DEFAULT, ())
-        # True if the service has no policy for picks.
+        # True if the service's policy has no settings that affect picks.
         self.is_plain = True
         self._defaults = USUAL
         # False if the service has changed and the pools are not yet rebuilt. The next
         # pick rebuilds them.
         self._is_current = False
         self._random = random
-        # The calls in progress, by ``key_of``.
+        # The number of calls in progress at each instance, by ``key_of``.
         self.loads: dict[str, int] = {}
         self._unreachable = Unreachable()
         self._avoidance = Avoidance(name)
         # The instances that the client-side breakers have ejected, by ``host:port``.
-        # The value is True if their routing keys move to other instances, too.
+        # The value is True if consistent hashing must also move their routing keys to
+        # other instances.
         self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
         # Retries have separate balancers. If first tries and retries advanced the same
@@ -133,7 +136,7 @@ class Router:
         )
         # The cached lanes, by split, share, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same cached pools (lanes), keyed by group of instances and balancing
+        # The same lanes as in ``_lanes``, keyed by group of instances and balancing
         # policy. A balancer must always get the same pool object, so all picks from one
         # group share one lane.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
@@ -144,8 +147,8 @@ class Router:
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._avoided = _NOBODY
-        # The attribute name for each header that a route uses, by the header's name in
-        # lower case.
+        # Maps the lower-case name of each header that a route uses to the name of its
+        # attribute.
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
@@ -155,7 +158,7 @@ class Router:
         self._defaults, self.is_plain = defaults, for_picks(routing.policy) is None
 
     def callee(self) -> Callee:
-        """Return the service as it is now."""
+        """Return the service's current instances and policy, as a ``Callee``."""
         if not self._is_current:
             self._adopt()
         return self._pools.callee
@@ -197,7 +200,9 @@ class Router:
         if callee.policy.routes:
             if tags:
                 split = callee.split_for(CallKind(TagFilter(tags), zone, known))
-            else:  # The usual case, which saves a function call.
+            else:
+                # The usual case, without tags. Going to ``routes`` directly saves a
+                # function call.
                 split = callee.routes.split_for(known)
             share = split.draw(key, self._random)
         lane = self._lanes.get((split, share, policy, zone, tags))
@@ -258,8 +263,8 @@ class Router:
         """Return a predicate that tells if this call may go to a half-open instance.
 
         A trial call respects the routes, the tags and the caller's zone. With
-        consistent hashing, it needs a routing key that will map to the instance once
-        that recovers.
+        consistent hashing, the call's routing key must be one that will hash to the
+        instance once the instance has recovered.
         """
         first = self.callee().destination(call)
         policy, key = self._policy_for(policy, key), str(key or "")
@@ -281,7 +286,8 @@ class Router:
             )
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
         # Restrict the trial call to the caller's zone only if that zone has an
-        # instance. Otherwise ordinary calls go to other zones or to a failover, too.
+        # instance. If it has none, ordinary calls also go to other zones or to a
+        # failover.
         nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
         is_zoned &= any(one.zone == call.zone and not one.datacenter for one in nearest)
 
@@ -305,7 +311,7 @@ class Router:
             self._avoidance.began(key, call)
 
     def is_overdue(self, call: CallState, limit_s: float) -> bool:
-        """Tell if a call that is still running has waited too long."""
+        """True if a call that is still running has waited too long."""
         key, now_s = key_of(call.instance), time.monotonic()
         return self._avoidance.is_overdue(key, call, limit_s, now_s)
 
@@ -380,7 +386,8 @@ class Router:
     ) -> frozenset[str]:
         """Return the pool's instances to avoid because this client has ejected them.
 
-        The result has at most half of the instances that remain without ``left_out``.
+        The result has at most half of the pool's instances, not counting those in
+        ``left_out``.
         """
         found = [
             key
@@ -405,7 +412,8 @@ class Router:
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
         """Return ``host:port`` of each instance that a pick must leave out.
 
-        With ``avoids``, these include the instances that were recently unreachable.
+        If ``avoids`` is True, the result also includes the instances that were recently
+        unreachable.
         """
         if avoids:
             self._update_avoided()
@@ -420,8 +428,8 @@ class Router:
     def _update_avoided(self) -> None:
         """Set ``_avoided`` to the instances that were recently unreachable.
 
-        An instance is no longer avoided if its entry in the list has changed since
-        then.
+        An instance is no longer avoided if its entry in the list has changed since the
+        connection failed.
         """
         failed = self._unreachable.present(time.monotonic())
         if failed is not self._failed:
@@ -517,7 +525,7 @@ class Router:
         self._failed, self._is_current = [], True
 
     def _service(self) -> ServiceView:
-        """Return the service in the form that a replica has."""
+        """Convert the service's entries to the ``ServiceView`` that replicas use."""
         representatives, crowds = [], {}
         former, self._models, self._entries = self._models, {}, {}
         for entry in self._routing.entries:

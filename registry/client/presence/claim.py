@@ -1,4 +1,4 @@
-"""The fields of a registration. Pure."""
+"""The fields of a registration, and the body of ``POST /register``."""
 
 from collections.abc import Mapping, Sequence
 from typing import Literal, TypedDict
@@ -10,9 +10,9 @@ from registry.client.options import number
 
 
 class Details(TypedDict, total=False):
-    """Optional fields of a registration; the registry has the defaults."""
+    """Optional fields of a registration. The registry supplies the defaults."""
 
-    # An id of your own; by default a new one.
+    # The registration's id. By default a new id is generated.
     service_id: str
     # How long the instance stays listed without a heartbeat or a passing check; 0 means
     # forever.
@@ -65,10 +65,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 def claim_of(
     name: str, host: str, port: int, details: Details, *, new_id: str
 ) -> Claim:
-    """Build the body; ``new_id`` is the id unless ``details`` have one.
+    """Build the body. ``new_id`` is used if ``details`` has no ``service_id``.
 
-    None means the default, and a number may be a string, as settings often are. Raises
-    InvalidRequest.
+    A value of None selects the default. Numbers may be given as strings, as they often
+    come from environment variables. Raises InvalidRequest.
 
     >>> claim_of("billing", "10.0.0.7", 8080, {"ttl_s": 15}, new_id="x").ttl_seconds
     15.0

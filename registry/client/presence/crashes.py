@@ -5,9 +5,9 @@ import threading
 
 
 def crash_of(error: BaseException | None) -> str:
-    """Return the cause for the registry; empty if the service ends in order.
+    """Return the cause of a crash for the registry, or "" for an orderly shutdown.
 
-    It never contains the exception's message, which may hold secrets.
+    The cause never contains the exception's message, which may hold secrets.
 
     >>> crash_of(KeyError("password")), crash_of(SystemExit(3)), crash_of(SystemExit())
     ('KeyError', 'exit code 3', '')
@@ -27,11 +27,11 @@ def crash_of(error: BaseException | None) -> str:
 
 
 def fatal_error() -> BaseException | None:
-    """Return the exception that ends the process or the loop. Call it in a new task.
+    """Return the exception that is ending the process or the event loop, if any.
 
-    If the main task fails, ``asyncio.run`` cancels the other tasks while it handles
-    that exception. A task that is not handling an exception of its own then sees the
-    main task's exception.
+    Call this in a new task. If the main task fails, ``asyncio.run`` cancels the other
+    tasks while it handles that exception. In a task that is not handling an exception
+    of its own, ``sys.exception()`` then returns the main task's exception.
     """
     is_interactive = hasattr(sys, "ps1")
     if threading.main_thread().is_alive() or is_interactive:

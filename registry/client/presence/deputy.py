@@ -1,13 +1,14 @@
-"""Keeps a registration in a child process, where a thread could not: see ``uwsgi``.
+"""Sends a registration's heartbeats from a child process if uWSGI stops threads.
 
-    program, and its forks --orders, as lines of JSON--> deputy --heartbeats--> registry
-                           <--status, in shared memory--
+    program and its forks --commands, as JSON lines--> deputy --heartbeats--> registry
+                          <--status, in shared memory--
 
 The child process, the *deputy*, is a fork. So it has the client's token and TLS
 context, and needs no path to a Python interpreter.
 
-uWSGI's master runs no Python code when it ends or reloads. So the deputy also leaves
-when no process is left that could give orders. It cannot tell if that was a crash.
+uWSGI's master runs no Python code when it exits or reloads. So the deputy also
+deregisters when all processes that could send it commands have exited. It cannot tell
+whether they crashed. See also the module ``uwsgi``.
 """
 
 import atexit
@@ -33,7 +34,8 @@ from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
 LOOK_EVERY_S = 0.25
 # A margin that is added to each timeout when waiting for the child process.
 EXTRA_S = 2.0
-# After a reload, the time for the new application to register.
+# After uWSGI reloads, the instance stays listed for this long, so that the reloaded
+# application has time to register.
 HANDOVER_S = 30.0
 _MAX_ANSWER_BYTES = 1 << 20
 # The layout of the shared memory: the time of the last write, the status, the host.
@@ -61,7 +63,10 @@ class Deputy:
     close: Callable[[], Any]
 
     def __init__(self, block: Block, *, timeout_s: float) -> None:
-        """Enter ``block`` in a child process. Raises what it raises, or NoDeputy."""
+        """Enter ``block`` in a child process.
+
+        Raises the exception that entering ``block`` raises there, or NoDeputy.
+        """
         if not _is_main_interpreter():
             raise NoDeputy("this is not the main thread of the main interpreter")
         self._state = mmap.mmap(-1, _STATE.size)
@@ -86,7 +91,8 @@ class Deputy:
         self.service_id: str = answer["service_id"]
         self.port: int = answer["port"]
         self.drain_s: float = answer["drain_s"]
-        # The program's reads must include this index, to show the registration.
+        # The Raft index of the registration. The program's reads wait for this index,
+        # so that they show the registration.
         self.index: int = answer["index"]
         self._link.settimeout(EXTRA_S)
         atexit.register(self.leave)
@@ -136,7 +142,7 @@ class Deputy:
         self._crash = self._crash or cause
 
     def leave(self) -> None:
-        """Leave the list, then wait for ``drain_s``. In a fork it does nothing."""
+        """Deregister, then wait for ``drain_s``. Does nothing in a forked worker."""
         if self._pid == os.getpid() and not self._has_left:
             self._order("leave", self._crash, self.drain_s)
             self._has_left = True
@@ -167,7 +173,8 @@ def _is_main_interpreter() -> bool:
     """
     try:
         signal.signal(signal.SIGKILL, signal.SIG_DFL)
-    except OSError:  # Python allowed the call; only the system refused it.
+    except OSError:
+        # Python allowed the call, and only the operating system refused it.
         return True
     except ValueError:
         pass

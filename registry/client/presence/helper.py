@@ -3,15 +3,17 @@
 Its standard input is a socket to the parent, with one JSON value in each line:
 
     from the parent   {"bind", "urls", options of `registered`}   register like this
-                      {"crash", "drain_s"}                        leave, and end
+                      {"crash", "drain_s"}                        deregister and exit
     to the parent     [level, text]     a log line; CRITICAL: it cannot be registered
                       ["id", text]      the id of the registration
 
 If the parent disappears, the helper reports a crash.
 
-After USR2, the helpers of two masters may keep the same id, and only the last one may
-deregister it. So each holds a shared lock on the id's byte of the file ``locks_fd``.
-The other master's pid would not do: if both stop together, neither would deregister.
+After an upgrade by SIGUSR2, the helpers of two masters may keep the same service id
+registered. Only the helper that exits last may deregister that id. So each helper holds
+a shared lock on one byte of the file ``locks_fd``, at an offset derived from the id.
+Checking whether the other master's pid is alive would not work: if both masters stop
+together, neither helper would deregister.
 """
 
 import asyncio
@@ -130,7 +132,8 @@ def _lock(locks_fd: int, service_id: str, how: int) -> bool:
     """
     try:
         fcntl.lockf(locks_fd, how, 1, crc32(service_id.encode()))
-    except OSError as error:  # Some file systems have no locks.
+    except OSError as error:
+        # Some file systems do not support locks; that is not a conflict.
         return not isinstance(error, BlockingIOError | PermissionError)
     return True
 
@@ -142,10 +145,11 @@ def _release(locks_fd: int, service_id: str) -> bool:
 
 
 async def _is_accepting(bind: str | list[Any]) -> bool:
-    """Tell if a worker takes connections, without sending a request.
+    """True if a worker accepts connections. This sends no request.
 
-    The kernel completes a connection while the workers still load the application. But
-    only a worker closes it in order after we have closed our half.
+    The kernel completes a connection even while the workers are still loading the
+    application. So this closes the sending half of the connection, and waits: only a
+    running worker then closes the other half cleanly.
     """
     try:
         async with asyncio.timeout(ACCEPT_WITHIN_S):

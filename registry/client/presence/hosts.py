@@ -1,8 +1,9 @@
-"""Finds the address under which others reach this machine.
+"""Finds the address at which other machines can reach this machine.
 
-The only other machines that we know are the replicas, so we take the source address of
-packets to them. If there are several such addresses, ``best_host`` decides. The choice
-stays while this machine has the address, whichever replica is used.
+The replicas are the only other machines that the client knows, so it takes the source
+address of its packets to the replicas. If there are several source addresses,
+``best_host`` chooses among them. The chosen address is kept for as long as this machine
+has it, whichever replica the client uses.
 """
 
 import asyncio
@@ -22,15 +23,17 @@ from registry.support.names.addresses import canonical_host, is_loopback, is_wil
 from registry.support.outbound.resolver import Remote, SystemResolver
 
 LOOKUP_S = 2.0
-# While this machine's chosen address is a loopback or link-local one, replica host
-# names that could not be resolved are looked up again after this time.
+# While this machine's chosen address is only a loopback or link-local address, the
+# client retries the replicas' unresolved host names at this interval.
 LOOK_AGAIN_S = 60.0
-# After this many unanswered requests for the member list, the address is chosen without
-# the members: a proxy may block only this request.
+# After this many unanswered requests for the member list (``GET /cluster``), this
+# machine's address is chosen without that list, as a proxy may be blocking just this
+# path.
 MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}
 _LINK_LOCAL = ("169.254.", "fe80:")
-# From where an address can be reached: anywhere, its network segment, or this machine.
+# The scope of an address: it is reachable from anywhere, only from its network segment,
+# or only from this machine.
 _ORDINARY, _SEGMENT, _MACHINE = range(3)
 _HINT = "set its host (host=, or --host of `registry run`)"
 
@@ -61,7 +64,7 @@ class Network:
         return canonical_host(own.partition("%")[0])
 
     def has(self, host: str) -> bool:
-        """Tell if an IP address belongs to this machine now; True if in doubt."""
+        """True if an IP address belongs to this machine now, or if that is unknown."""
         try:
             with socket.socket(_family(host), socket.SOCK_DGRAM) as probe:
                 probe.bind((host, 0))
@@ -87,14 +90,14 @@ class NetworkRoute:
 
 
 def best_host(routes: Iterable[NetworkRoute]) -> str:
-    """Return this machine's address that most others can reach; empty if none.
+    """Return this machine's most widely reachable address; "" if there is none.
 
-    The first of these rules that tells two addresses apart decides:
+    The first of these rules that distinguishes two addresses decides:
 
-    1. Prefer a routable address to a link-local one, and that to a loopback address.
+    1. Prefer routable addresses, then link-local addresses, then loopback addresses.
     2. Prefer the IP version (4 or 6) that more replicas advertise.
-    3. Prefer the source address of more routes to the client's configured URLs, and
-       then that of more routes to any replica address.
+    3. Prefer the address that is the source of more routes to the configured URLs. On a
+       tie, count the routes to all replica addresses.
     4. Prefer IPv4.
 
     >>> best_host([*map(NetworkRoute, ("::1", "10.0.0.7", "10.0.0.7"))])
@@ -128,7 +131,7 @@ def _distance(own: str) -> int:
 
 
 async def is_here(host: str) -> bool:
-    """Tell if a host name or address certainly belongs to this machine."""
+    """True if a host name or address certainly belongs to this machine."""
     network = Network()
     found = await _resolved(network, host, 0, within_s=LOOKUP_S)
     return any(network.has(remote[0]) for remote in found)
@@ -146,7 +149,7 @@ async def own_addresses(urls: Sequence[str]) -> list[str]:
 async def _resolved(
     network: Network, host: str, port: int, *, within_s: float | None = None
 ) -> list[Remote]:
-    """Return the addresses of a host; none if the name is unknown here."""
+    """Return the addresses of a host, or an empty list if the lookup fails."""
     try:
         async with asyncio.timeout(within_s):
             return await network.resolve(host, port)
@@ -168,7 +171,7 @@ class _Cluster(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """An address of a replica, as this client or the replica itself names it."""
+    """A replica's address, either configured in the client or advertised."""
 
     host: str
     port: int
@@ -176,10 +179,10 @@ class _Place:
 
 
 class OwnHost:
-    """The address under which the services of one client are registered.
+    """Chooses the address under which the services of one client are registered.
 
-    An ordinary address is never replaced by a loopback address, because the network may
-    be back soon.
+    A routable address is never replaced by a loopback address, because the network may
+    be down only briefly.
     """
 
     def __init__(self, asker: Asker, network: Network | None = None) -> None:
@@ -202,7 +205,8 @@ class OwnHost:
         """Return this machine's address. It stays the same while it is valid.
 
         Raises Unavailable if no replica can be reached and no address was chosen yet.
-        Later it returns the previous address instead, so that heartbeats can go on.
+        Once an address has been chosen, it is returned even during an outage, so that
+        heartbeats can go on.
         """
         async with self._choosing:
             if not self._is_valid():
@@ -227,26 +231,27 @@ class OwnHost:
             self._host = found
 
     def towards_given(self) -> list[str]:
-        """Return this machine's source addresses on the routes to the given URLs."""
+        """Return this machine's source addresses for the configured replica URLs."""
         return [route.own for route in self._routes() if not route.is_advertised]
 
     def warn_if_doubtful(self, service: str) -> None:
-        """Log once if others probably cannot reach the address."""
+        """Warn once if other machines probably cannot reach the chosen address."""
         doubt = self._doubt()
         if doubt and doubt not in self._warned:
             self._warned.add(doubt)
             _log.warning("%s is registered at %s, %s", service, self._host, doubt)
 
     def close(self) -> None:
-        """Give up the lookups that are in progress."""
+        """Cancel the DNS lookups that are in progress."""
         for lookup in self._lookups.values():
             lookup.cancel()
 
     def _is_valid(self) -> bool:
-        """Tell if the chosen address is still good, without sending a request."""
+        """True if the chosen address is still good. This sends no request."""
         if not self._host or _distance(self._host) == _ORDINARY:
             return bool(self._host) and self._network.has(self._host)
-        # A better address may have come up since.
+        # The address is only loopback or link-local, so check whether this machine has
+        # got a better address since.
         is_recent = now_s() - self._looked_up_s < LOOK_AGAIN_S
         is_best = best_host(self._routes()) in (self._host, "")
         return is_best and (is_recent or all(self._places.values()))
@@ -303,7 +308,7 @@ class OwnHost:
         self._lookups = {p: one for p, one in self._lookups.items() if not one.done()}
 
     def _doubt(self) -> str:
-        """Say why others may not reach this address; empty if they probably do."""
+        """Return why other machines may not reach the address, or "" if all is well."""
         remotes = {r[0] for found in self._places.values() for r in found}
         if is_loopback(self._host):
             away = [p.host for p, found in self._places.items() if self._is_away(found)]
@@ -328,7 +333,7 @@ class OwnHost:
 
 
 def _place(url: str, *, is_advertised: bool) -> _Place | None:
-    """Read the address of a replica; None if it names no machine."""
+    """Parse a replica's URL; return None if it has no usable host."""
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port

@@ -8,8 +8,9 @@
     registered, unreachable    registering   this machine has another address
     any                        left          ``leave`` has taken it off the list
 
-The registration keeps its id when it is registered again. After leaving, the service
-has ``drain_s`` seconds to serve callers with an older list.
+The registration keeps its id when it is registered again. After ``leave`` has
+deregistered the instance, the service has ``drain_s`` seconds to serve callers that
+still have an older list.
 
 `leave` may be called at any time, also while `start` waits for the registry.
 """
@@ -54,22 +55,23 @@ from registry.support.names.addresses import canonical_host, host_port
 # Timeout for the deregistration. If that fails, the lease expires. Up to half of this
 # time is spent waiting for a first registration that is still in flight.
 LEAVE_S = 3.0
-# If the instance leads its service, its work gets this many seconds to stop before the
-# deregistration. The time counts towards LEAVE_S.
+# If the instance is its service's elected leader, the leader's work gets this many
+# seconds to stop before the deregistration. The time counts towards LEAVE_S.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
-# During an outage, a heartbeat's timeout is this share of its interval, but at least
-# PROBE_S. A starved replica needs that long, and the lease still allows a second try.
+# During an outage, a heartbeat's timeout is PATIENT_SHARE of the heartbeat interval,
+# but at least PROBE_S. That is long enough for a replica that is short of CPU, and
+# short enough for a second try before the lease ends.
 PROBE_S, PATIENT_SHARE = 1.0, 0.6
-# A heartbeat is due after this share of the TTL. ``Renewal`` explains the jitter, the
-# early first heartbeat and the pauses after failures.
+# A heartbeat is due after this fraction of the TTL. The docstring of ``Renewal``
+# explains the jitter, the early first heartbeat and the pauses after failures.
 SHARE = 1 / 3
 JITTER = 0.15
 FIRST_S = 1.0
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 1.0
-# The heartbeat interval of a permanent registration. It has no lease to renew, but must
-# notice if the cluster has lost its data.
+# The heartbeat interval of a permanent registration. It has no lease to renew, but the
+# client must notice if the cluster has lost its data, and register again.
 PERMANENT_S = 60.0
 # Once in this many heartbeats, the client checks whether another process has registered
 # under the same id. With the default TTL, that is once a minute.
@@ -88,8 +90,8 @@ class RegistrationStatus(StrEnum):
     # lost it. The client keeps trying.
     REGISTERING = "registering"
     REGISTERED = "registered"
-    # No heartbeat was acknowledged lately, so the registration may have expired. Either
-    # no replica accepts heartbeats, or this process is too busy to send them.
+    # No heartbeat was acknowledged recently, so the registration may have expired.
+    # Either no replica accepts heartbeats, or this process is too busy to send them.
     UNREACHABLE = "unreachable"
     LEFT = "left"
     # SERVICE_REGISTRY_REGISTER has turned registration off, so nothing is sent.
@@ -115,27 +117,28 @@ class Registered(Protocol):
     def status(self) -> RegistrationStatus:
         """The state of the registration."""
 
-    # How long the instance keeps serving after it has left the list.
+    # How long the instance keeps serving after it has deregistered.
     drain_s: float
 
     def report(self, status: str, note: str = "") -> None:
         """Report ``healthy`` or ``unhealthy``, now and with each heartbeat."""
 
     def report_check(self, check: str, status: str, note: str = "") -> None:
-        """Report ``healthy``, ``warning`` or ``unhealthy`` for a reported check.
+        """Report ``healthy``, ``warning`` or ``unhealthy`` for a TTL check.
 
-        The report is not repeated, so the check fails when its own TTL is over.
+        The library does not repeat the report. The check fails unless the program
+        reports again within the check's own TTL.
         """
 
     def leading(
         self, *, ttl_s: float = TTL_S, wait_s: float | None = None
     ) -> LockBlock:
-        """Wait until this instance leads its service, and lead while the block runs.
+        """Wait until this instance is its service's leader, and lead during the block.
 
         Leadership is a lock: see the client's ``lock``. Only a listed instance can hold
-        the lock, and that instance has the tag ``leader``. When the registration
-        leaves, the leader gets LockLost and hands over, and a candidate gets
-        ClientClosed.
+        the lock, and the holder gets the tag ``leader``. When the registration ends,
+        the leader gets LockLost and releases the lock, and a candidate that is still
+        waiting gets ClientClosed.
         """
 
 
@@ -143,32 +146,35 @@ class Kept(Registered, Protocol[T_co]):
     """The result of ``keep_registered``."""
 
     def close(self) -> T_co:
-        """Leave the list, and wait for ``drain_s``. With AsyncRegistry, await it."""
+        """Deregister, and wait for ``drain_s``. With AsyncRegistry, await this."""
 
 
 class Renewal:
-    """Decides when a registration sends its next heartbeat. Pure.
+    """Decides when a registration sends its next heartbeat. It does no I/O.
 
         sent --acknowledged--> a third of the TTL (and up to 15 % more) --> sent
           |
           +--failed--> again after 0.1 s, 0.2 s … 1 s --> sent
 
-    With a third, two heartbeats may be lost. The jitter spreads services that
-    registered at the same time. It only makes the interval longer, so an idle client
-    sends at most one request in each third.
+    An interval of a third of the TTL leaves time to retry lost heartbeats. The jitter
+    spreads out the heartbeats of services that registered at the same time. Jitter only
+    lengthens the interval, so an idle client sends at most one request per third of the
+    TTL.
 
-    The first heartbeat comes after FIRST_S. Only a heartbeat lets the registry tell a
-    program that is killed and restarted from a client that registers again and again.
+    The first heartbeat is sent early, after FIRST_S. The registry needs it to detect
+    crash loops: without a heartbeat, a program that keeps being killed and restarted
+    looks like a client that just keeps registering.
     """
 
     def __init__(self, ttl_s: float, random: Callable[[], float]) -> None:
-        """``ttl_s``: 0 means permanent. ``random``: uniform in [0, 1)."""
+        """``ttl_s`` is 0 for a permanent registration. ``random`` returns [0, 1)."""
         self.interval_s = ttl_s * SHARE if ttl_s else PERMANENT_S
         self._expires = bool(ttl_s)
         self._random = random
         longest_s = min(MAX_PAUSE_S, self.interval_s)
         self._backoff = Backoff(FIRST_PAUSE_S, longest_s, random)
-        # The longest that a try or a pause may take during an outage.
+        # The upper limit for a heartbeat's timeout, and for the backoff, during an
+        # outage.
         self.patience_s = max(PROBE_S, self.interval_s * PATIENT_SHARE)
 
     def acknowledged(self, sent_s: float) -> float:
@@ -182,7 +188,7 @@ class Renewal:
         return min(due_s, sent_s + FIRST_S) if self._expires else due_s
 
     def failed(self, now_s: float, *, is_refused: bool) -> float:
-        """Return when to try again. A refused heartbeat is not repeated soon."""
+        """Return when to retry: after a backoff, or a full interval if refused."""
         if is_refused:
             return self.acknowledged(now_s)
         return now_s + self._backoff.next_s()
@@ -210,9 +216,11 @@ class Keeper:
         drain: Callable[[float], Awaitable[None]],
         locks: Locks,
     ) -> None:
-        """``own_host`` finds this machine's address; None if the program gave a host.
+        """Prepare a registration, without sending anything.
 
-        ``is_id_given``: the program chose the id, so other processes may use it, too.
+        ``own_host`` finds this machine's address; it is None if the program gave a
+        host. ``is_id_given`` is True if the program chose the id, in which case other
+        processes may use the same id.
         """
         self.claim = claim
         self._status = RegistrationStatus.REGISTERING
@@ -231,7 +239,8 @@ class Keeper:
             asker.replicas.longest_dropped_s, self._renewal.patience_s
         )
         self._report: dict[str, str] | None = None
-        # The last report of each check, and the ids of those that are still to be sent.
+        # ``_checks`` has the last report for each TTL check. ``_unsent`` has the ids of
+        # the checks whose last report has not been sent yet.
         self._checks: dict[str, dict[str, str]] = {}
         self._unsent: set[str] = set()
         # True if the current outage has already been logged.
@@ -299,9 +308,8 @@ class Keeper:
     async def start(self, *, timeout_s: float) -> None:
         """Register, and start the heartbeats. Raises Refused.
 
-        If no replica answers in time, the service starts all the same, and is
-        registered as soon as one does: an outage of the registry must not stop
-        services.
+        If no replica answers in time, the service starts anyway, and is registered as
+        soon as a replica responds: an outage of the registry must not stop services.
         """
         name = f"keep {self.claim.name}"
         if self._leaving is None:
@@ -391,7 +399,7 @@ class Keeper:
     async def leave(self) -> None:
         """Give up any leadership, deregister, then wait for ``drain_s``. Never raises.
 
-        In a forked child it does nothing: the registration is its parent's.
+        In a forked child it does nothing: the registration belongs to the parent.
         """
         if os.getpid() != self._pid:
             return
@@ -421,7 +429,7 @@ class Keeper:
             except RegistryError as error:
                 self._on_failure(error)
             except Exception:
-                # A defect must not end this task, or the registration would expire.
+                # A bug must not end this task, or the registration would expire.
                 _log.exception("A heartbeat failed unexpectedly")
                 self._due_s = now_s() + self._renewal.interval_s
 
@@ -495,7 +503,8 @@ class Keeper:
         left_s = max(MIN_TRY_S, sent_s + timeout_s - now_s())
         await self._asker.write("POST", "/register", self.claim, timeout_s=left_s)
         self._unsent.update(self._checks)
-        if self._report or self._unsent:  # A new registration has no reported status.
+        # Send the reported statuses again, as a new registration has none.
+        if self._report or self._unsent:
             await self._renew(timeout_s)
         self._on_acknowledged(sent_s)
         if is_first:
@@ -582,7 +591,7 @@ class Keeper:
                 _log.warning("%s stays listed %s: %s", self._name, until, error)
             return was_listed
         except Exception:
-            # A defect must not keep the process from ending.
+            # A bug must not keep the process from exiting.
             _log.exception("Deregistering failed unexpectedly")
             return was_listed
         return True
@@ -611,9 +620,9 @@ class _Instance(msgspec.Struct):
 class Rivals:
     """Notices another process that is registered under the same id.
 
-    If a program with a ``service_id`` of its own runs several times, each process
-    replaces the registration of the one before. All their heartbeats succeed, as the id
-    is known, but only the last process is listed.
+    If several processes of a program use the same fixed ``service_id``, each process
+    replaces the registration of the previous process. All their heartbeats succeed, as
+    the id is known, but only the last process is listed.
     """
 
     def __init__(self, asker: Asker) -> None:

@@ -1,7 +1,8 @@
-"""Tells where a local port listens, and if it has connections, without connecting.
+"""Finds out on which addresses a local port listens, and if it has connections.
 
-Linux provides this through netlink: see ``man 7 sock_diag``. Reading ``/proc/net/tcp``
-would take milliseconds, or far longer on a machine with many connections.
+This needs no connection to the port, as Linux provides the information through netlink:
+see ``man 7 sock_diag``. Reading ``/proc/net/tcp`` would take milliseconds, or far
+longer on a machine with many connections.
 """
 
 import ipaddress
@@ -14,15 +15,16 @@ from registry.support.names.addresses import canonical_host
 
 _SOCK_DIAG = 4
 _BY_FAMILY, _DUMP_REQUEST = 20, 0x301
-# Sets of TCP states: LISTEN; ESTABLISHED and CLOSE_WAIT.
+# Bit masks of TCP states: ``_LISTENS`` is LISTEN, and ``_CONNECTED`` is ESTABLISHED or
+# CLOSE_WAIT.
 _LISTENS, _CONNECTED = 1 << 10, 1 << 1 | 1 << 8
 # The layouts of a netlink message header, of a sock_diag request, and of the start of a
 # socket's description in the response (its family and its local address).
 _HEAD = struct.Struct("=IHHII")
 _REQUEST = struct.Struct("=BBxxI2s46x")
 _SOCKET = struct.Struct("=Bxxx4x16s")
-# The attribute INET_DIAG_SKV6ONLY. It marks a socket at :: that accepts no IPv4, such
-# as those that asyncio creates.
+# The encoded attribute INET_DIAG_SKV6ONLY. It marks a socket bound to :: that accepts
+# no IPv4 connections, such as the sockets that asyncio creates.
 _ONLY_IPV6 = struct.pack("=HHB", 5, 11, 1)
 _ANY = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}
 _MAX_BYTES = 64 * 1024
@@ -30,9 +32,9 @@ _WITHIN_S = 0.1
 
 
 def listening_hosts(port: int) -> set[str]:
-    """Return the addresses at which the port takes connections.
+    """Return the local addresses on which the port is listening.
 
-    The set is empty if there are none, or if the system does not tell. Only Linux does.
+    The set is empty if there are none, and always on systems other than Linux.
     """
     return _hosts(port, _LISTENS)
 
@@ -54,7 +56,7 @@ def _hosts(port: int, states: int) -> set[str]:
 
 
 def is_reached_at(host: str, listening: Collection[str]) -> bool:
-    """Tell if a port bound to ``listening`` accepts connections at ``host``."""
+    """True if a port bound to ``listening`` accepts connections at ``host``."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return host in listening or _ANY[family] in listening
 

@@ -55,14 +55,13 @@ class Registrations:
         drain_s: float | None,
         details: Details,
     ) -> Keeper:
-        """Make a registration for ``begin``; it sends nothing. Raises InvalidRequest.
+        """Create a Keeper for ``begin``, without sending anything.
 
-        This is a coroutine because the Keeper belongs to the loop that creates it.
-
-        Without a host, or with one such as 0.0.0.0, where a server listens but which
-        names no machine, the instance gets this machine's own address.
+        This is a coroutine because the Keeper belongs to the loop that creates it. If
+        ``host`` is empty, or a wildcard such as 0.0.0.0, the instance gets this
+        machine's own address. Raises InvalidRequest.
         """
-        host = str(host or "")  # Programs pass settings that can be missing.
+        host = str(host or "")  # A program may pass None for a setting that is not set.
         host = "" if is_wildcard(host) else host
         drain_s = DRAIN_S if drain_s is None else number(drain_s, float, "drain_s")
         new_id = str(uuid.uuid4())
@@ -82,7 +81,8 @@ class Registrations:
     async def begin(self, keeper: Keeper, *, is_ending: bool = False) -> None:
         """Register an instance, and keep it registered. Raises Refused or ClientClosed.
 
-        ``is_ending``: the process is about to end, so nothing is registered.
+        If ``is_ending`` is True, the process is about to exit, and nothing is
+        registered.
         """
         # Add the registration to the set before it is sent, so that a concurrent
         # ``close`` of the client ends this registration, too.
@@ -110,7 +110,11 @@ class Registrations:
         self._asker.writes.wrote(index, before=self._asker.writes.min_index)
 
     def _renew_others_at(self, new: Keeper) -> None:
-        """Renew other services at the address, as ``new`` may have replaced them."""
+        """Send heartbeats for this client's other services at ``new``'s address.
+
+        Registering ``new`` may have replaced them. A heartbeat reveals that, and the
+        service then registers again.
+        """
         for one in self._kept:
             is_there = (one.host, one.port) == (new.host, new.port)
             if is_there and one.claim.name != new.claim.name:
@@ -127,7 +131,7 @@ class Registrations:
         self._kept.discard(keeper)
 
     async def end_all(self) -> None:
-        """End all registrations at the same time, and begin no more."""
+        """End all registrations concurrently, and refuse new ones."""
         self._is_closed = True
         await asyncio.gather(*map(self.end, tuple(self._kept)))
         self._own_host.close()

@@ -14,9 +14,9 @@ _log = logging.getLogger("registry.client")
 
 
 def is_off() -> bool:
-    """Tell if this process must not register, renew or deregister. Raises ValueError.
+    """True if registration is turned off. Raises ValueError for an invalid value.
 
-    It reads the variable each time, as tests set it after their imports.
+    The variable is read on each call, as tests set it after their imports.
     """
     return not is_on(REGISTER_SETTING)
 
@@ -28,5 +28,5 @@ def off_notice(name: str) -> str:
 
 @lru_cache(100)
 def warn_of_off(name: str) -> None:
-    """Log once that a service is not registered: in production that is a mistake."""
+    """Warn once that registration is off, which in production is a mistake."""
     _log.warning("%s", off_notice(name))

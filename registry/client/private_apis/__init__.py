@@ -1,5 +1,6 @@
-"""All that the client library uses of the internals of aiohttp, asyncio and uvloop.
+"""The client library's uses of the internals of aiohttp, asyncio and uvloop.
 
-Unlike ``registry/support/private_apis/``, this code must work with each aiohttp from
-3.13 on. docs/internals/speed.md lists each repair with its defect and its test.
+Unlike ``registry/support/private_apis/``, this code must work with every aiohttp
+version from 3.13 on. docs/internals/speed.md lists each workaround with the bug that it
+fixes and its test.
 """

@@ -1,6 +1,7 @@
-"""Tells a call whether aiohttp waits for the instance or for the caller.
+"""Records in a call whether aiohttp is waiting for the instance or for the caller.
 
-aiohttp's traces show neither the end of a write, nor a wait for more of a body.
+This needs aiohttp's internals, because its tracing hooks report neither the end of a
+write, nor a wait for more of a body.
 """
 
 from copy import copy
@@ -75,7 +76,7 @@ class _Writer:
 
 
 def watch_body(body: Any, call: CallState) -> None:
-    """Follow the reads of a response's ``content``, which may be a test's mock."""
+    """Time the reads of a response's ``content``, unless it is a test's mock."""
     if isinstance(body, aiohttp.StreamReader):
         body.on_eof(call.body_ended)
         if not body.is_eof():

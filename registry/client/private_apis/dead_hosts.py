@@ -1,12 +1,14 @@
-"""Keeps a client from waiting for a host that has died, and so resets no connection.
+"""Keeps a client from waiting for a dead host, which does not reset connections.
 
-Both rules rely on the peer's kernel, which answers even while its replica is overloaded
-or frozen. So they cost a living replica no work, and make no client leave it.
+1. If a connect gets no response, it is repeated on further sockets, and the first
+   socket to connect is used. A load balancer chooses the host once for each socket, so
+   the kernel's own retransmissions would all go to the dead host. Only the socket that
+   is used begins a TLS handshake.
+2. TCP keepalive closes a connection whose peer has stopped responding.
 
-1. A connect that gets no answer is repeated on further sockets, and the first to
-   connect wins. A load balancer chooses the host once for each socket, so the kernel's
-   own retransmissions would all go to the dead host. Only the winner begins TLS.
-2. TCP keepalive ends a connection whose peer has fallen silent.
+Both measures need only the peer's kernel, which responds even while the replica process
+is overloaded or frozen. So they cause no work for a live replica, and make no client
+leave it.
 """
 
 from typing import Any
@@ -15,12 +17,16 @@ import aiohttp
 
 from registry.support.outbound.keepalive import keep_alive
 
-# Sockets per address. aiohttp starts one every 0.25 s (Happy Eyeballs, RFC 8305).
+# How many sockets try to connect to each address. aiohttp starts another socket every
+# 0.25 s (Happy Eyeballs, RFC 8305).
 SOCKETS = 4
 
 
 class DeadHostConnector(aiohttp.TCPConnector):
-    """With ``dead_after_s``, it follows the rules above."""
+    """A connector that detects dead hosts, if ``dead_after_s`` is set.
+
+    It repeats a slow connect on more sockets, and turns on TCP keepalive.
+    """
 
     def __init__(self, *, dead_after_s: int = 0, **options: Any) -> None:
         super().__init__(**options)

@@ -1,10 +1,11 @@
-"""An event loop for processes in which gevent or eventlet has made threads greenlets.
+"""An event loop for processes in which gevent or eventlet has patched threading.
 
-All greenlets share one real thread, which has two effects that we must undo:
+There, threads are greenlets that share one real thread. That causes two problems:
 
-1. They would all see our loop as their running one. Django then refuses every query,
-   and ``asyncio.run`` fails.
-2. A fork copies them, so a child would go on to use its parent's connections.
+1. All greenlets would see our loop as their running event loop. Django then refuses
+   every database query, and ``asyncio.run`` fails.
+2. A fork copies all greenlets, so our loop would keep running in the child, and use the
+   parent's connections.
 
 The other greenlets run while the loop waits in its selector, so both fixes are in the
 selector.
@@ -34,7 +35,8 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
                 return super().select(timeout)
             finally:
                 if os.getpid() != pid:
-                    threading.Event().wait()  # A child never runs its parent's loop.
+                    # Block forever: a child must not run its parent's loop.
+                    threading.Event().wait()
                 asyncio._set_running_loop(loop)
 
     loop = asyncio.SelectorEventLoop(Selector())

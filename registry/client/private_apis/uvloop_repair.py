@@ -1,8 +1,9 @@
 """Stops aiohttp from closing a descriptor twice when the application uses uvloop.
 
-aiohttp connects a socket, and gives it to the loop. If the peer has reset it by then,
-the first write of TLS fails. uvloop closes the descriptor, but the socket object keeps
-its number, and at a garbage collection closes whichever file has that number.
+aiohttp connects a socket, and gives it to the loop. If the peer has reset the
+connection by then, the first write of the TLS handshake fails. uvloop then closes the
+descriptor, but Python's socket object keeps the descriptor's number. When that object
+is garbage collected, it closes whichever file has that number by then.
 
 Our own processes use ``RepairedUvloop``. The library must not change the application's
 loop, so the connector applies the same fix.
@@ -19,7 +20,7 @@ import aiohttp
 def repair(connector: aiohttp.BaseConnector | None) -> None:
     """Stop a connector on uvloop from closing a socket's descriptor twice.
 
-    If the connector is of a subclass, it keeps that subclass's methods.
+    This changes the connector's class. A subclass of TCPConnector keeps its overrides.
     """
     if not isinstance(connector, aiohttp.TCPConnector):
         return

@@ -1,9 +1,10 @@
-"""Keeps the followed lists on disk, for a caller that restarts during an outage.
+"""Saves watched instance lists to disk, for a caller that restarts in an outage.
 
     feed --show, confirm--> pending --one task--> files --load--> a new view
 
-Only a list that a replica has confirmed is written, so a list from disk cannot extend
-its own lifetime. No call waits for a write, and disk errors are only logged.
+A list is written only after a replica has confirmed that it is current. So a list that
+was loaded from disk is never saved again with a newer time. No call waits for a write,
+and disk errors are only logged.
 """
 
 import asyncio
@@ -26,18 +27,18 @@ from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, Sav
 from registry.support.outbound.lookups import Lookups, has_lookups
 
 MAX_AGE_S = 3_600.0
-# The pause between two rounds of writes.
+# The pause between two batches of writes.
 PAUSE_S = 1.0
 # An unchanged list is written again after this time, or after a tenth of the cache's
 # maximum age if that is shorter.
 RENEW_S = 60.0
 # Timeouts of a read, and of the last writes when the client closes.
 LOAD_S = CLOSE_S = 1.0
-# The most file reads that run at once. So a disk that hangs blocks only this many
-# threads, plus one thread for writes.
+# The maximum number of concurrent file reads. A disk that hangs therefore blocks only
+# this many threads, plus one thread for writes.
 MAX_LOADS = 4
-# The most alternative spellings that are kept for one service, such as its name in
-# lower case or with a port.
+# The maximum number of aliases per service. An alias is another spelling of its name in
+# a URL, such as in lower case or with a port.
 MAX_ALIASES = 4
 # The log explains for at most this many services why their lists on disk were not used.
 MAX_EXPLAINED = 100
@@ -57,10 +58,11 @@ def files_for(
     token: str,
     headers: Mapping[str, str] | None,
 ) -> ListFiles | None:
-    """Return the files of a client with these arguments. Raises ValueError.
+    """Return the cache files of a client with these arguments. Raises ValueError.
 
-    A token file identifies the client by its path, not by its content, as the token may
-    be renewed during an outage.
+    The files belong to one client identity. If the token comes from a file, the
+    identity includes the file's path and not its content, as the token may be renewed
+    during an outage.
     """
     if not (max_age_s := float(max_age_s)) > 0:
         raise ValueError(f"cache_max_age_s must be above 0, not {max_age_s:g}")
@@ -131,7 +133,8 @@ class DiskCache:
     async def recall(self) -> tuple[str, Sequence[str]]:
         """Return the saved id of the cluster, and its members' URLs.
 
-        The disk is read only once. What replicas have said takes precedence.
+        The disk is read only once. An id or members that a replica has sent take
+        precedence over the saved values.
         """
         if self._files is None:
             return "", ()
@@ -150,7 +153,7 @@ class DiskCache:
             self._shown[saved.name] = saved
 
     def confirm(self, names: Iterable[str], age_s: float = 0.0) -> None:
-        """Note that the present lists were up to date ``age_s`` seconds ago."""
+        """Record that these services' lists were up to date ``age_s`` seconds ago."""
         if self.is_on:
             at_s = time.time() - age_s
             shown = self._shown
@@ -168,7 +171,7 @@ class DiskCache:
                     self._wake()
 
     def drop(self, name: str) -> None:
-        """Forget a service that is no longer followed. Its file stays."""
+        """Forget a service that is no longer watched. Its file stays on disk."""
         self._shown.pop(name, None)
         self._written.pop(name, None)
         if self.is_on:

@@ -1,4 +1,4 @@
-"""Parses a stream of server-sent events. Pure.
+"""Parses a stream of server-sent events.
 
 It follows WHATWG HTML, section 9.2.6. The registry sends all changes of one index as a
 block of events, and only the last event of a block has an id.
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from registry.client.decoding import UNREADABLE, decode
 
-# The limit for a line or an event. It is generous: an instance has at most 64 KiB.
+# The size limit for a line or an event. It is generous: an instance has at most 64 KiB.
 MAX_LINE_BYTES = 1024 * 1024
 
 
@@ -49,7 +49,7 @@ class EventParser:
     def feed(self, data: bytes) -> list[Event]:
         r"""Return the events that are complete now. Raises Garbage.
 
-        An event with an id but without data is a sign of life; its kind is empty.
+        An event with an id but without data is a keepalive; its ``kind`` is empty.
 
         >>> EventParser().feed(b'event: gone\ndata: {}\nid: c-7\n\nevent: go')
         [Event(kind='gone', data=b'{}', id='c-7')]
@@ -84,4 +84,5 @@ class EventParser:
             case b"id":
                 self._id = value.decode("utf-8", "replace")
             case _:
-                pass  # Retry times, comments, and fields of later versions.
+                # Ignore retry times, comments, and fields that later versions may add.
+                pass

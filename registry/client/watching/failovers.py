@@ -1,7 +1,8 @@
-"""Keeps a standby view of each failover service that the policy of a view names.
+"""Watches the failover services that the policy of a watched service names.
 
-Standbys are read in advance, so a failover also works while the registry is down. As in
-a replica, failovers do not chain: the failover of a failover service is ignored.
+The view of a failover service is called a *standby*. Standbys are loaded in advance, so
+a failover also works while the registry is down. As on the replicas, failovers do not
+chain: the failover of a failover service is ignored.
 """
 
 import asyncio
@@ -14,8 +15,8 @@ from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
 # A new policy takes effect once the instances of its failover services have loaded, but
-# after this time at the latest. It waits because the failover services may be the only
-# ones to which it can send calls.
+# after this time at the latest. The delay is needed because, under the new policy, the
+# failover services may be the only ones that can take calls.
 LOADING_S = 1.0
 # The pause before the next try to read a failover service that could not be read.
 AGAIN_S = 5.0
@@ -39,7 +40,7 @@ class Failovers:
         self._loading: dict[View, asyncio.Event] = {}
 
     async def follow(self, view: View) -> View:
-        """Keep views of this view's failover services open until it is closed.
+        """Watch the failover services of ``view`` until ``view`` is closed.
 
         Wait for their first load, but no longer than ``LOADING_S``.
         """

@@ -1,9 +1,12 @@
-"""Decides when a list from disk takes the place of a first read.
+"""Decides when to use a list from the disk cache instead of a service's first read.
 
-    read --no response in PATIENCE_S, and there is a file--> probe all replicas at once
-         none is ready in PROBE_S: use the file    one is: wait LAST_WAIT_S more for it
+If the read gets no response within PATIENCE_S, and the cache has a list, all replicas
+are probed concurrently:
 
-The read alone would need seconds to find out that all replicas hang.
+- If no replica is ready within PROBE_S, the cached list is used.
+- If a replica is ready, the read gets LAST_WAIT_S more before the cached list is used.
+
+Without the probe, the read would need seconds to find out that all replicas hang.
 """
 
 import asyncio
@@ -43,7 +46,7 @@ class Fallback:
         *,
         is_in_url: bool = False,
     ) -> T | SavedList:
-        """Return the result of ``read``, or the saved list if no replica gives one."""
+        """Return the result of ``read``, or the saved list if no replica responds."""
         if not self._cache.is_on:
             return await read()
         reading = asyncio.create_task(read(), name=f"read {name}")

@@ -4,14 +4,14 @@
         ^                   |
         +-------------------+ connect again, and continue after the last id
 
-The feed connects again if the stream ends, breaks or falls silent, if the replica has
-no leader, and when the watched services or the client's name change. The views keep
-their content meanwhile.
+The feed connects again when the stream ends, breaks or falls silent, when the replica
+has no leader, and when the watched services or the client's caller name change. The
+views keep their content meanwhile.
 
-Some proxies forward only complete responses, and a stream is never complete. Then
-blocking queries replace the events, and a stream is tried again with backoff. While
-replicas refuse the stream, plain reads replace it. While they refuse the token, the
-views keep their last lists.
+Some proxies forward only complete responses, and a stream is never complete. Behind
+such a proxy, the feed polls with blocking queries, and tries a stream again with
+backoff. While replicas refuse the stream, the feed polls with non-blocking reads. While
+replicas refuse the token, the views keep their last lists.
 """
 
 import asyncio
@@ -46,11 +46,13 @@ from registry.support.names.remote_names import is_remote
 # A stream counts as broken after this long without data. A working replica sends
 # something every 15 s. TCP keepalive notices a dead host sooner: see STREAM_DEAD_S.
 SILENCE_S = 40.0
-# Timeout of the first event. A replica may first have to catch up (5 s).
+# Timeout for a stream's first event. A replica may first need up to 5 s to catch up.
 FIRST_S = 8.0
-# If a stream breaks after this long without any event, a proxy probably buffers it.
+# If a stream has delivered no events and breaks after at least this long, a proxy is
+# probably buffering it.
 HELD_BACK_S = 3.0
-# A stream's path names at most this many services. With more, it covers all services.
+# The maximum number of service names in a stream's URL. A client that watches more
+# services subscribes to all services instead.
 MAX_NAMED = 100
 # The limit for the total length of the service names in a stream's request, as a
 # request line may have only 8 KiB.
@@ -62,17 +64,19 @@ MAX_POLLED_S = 3_600.0
 # After a replica has refused the stream, the client keeps trying to open a stream for
 # REFUSED_S. Then it polls with non-blocking reads for at least READ_FOR_S.
 REFUSED_S, READ_FOR_S = 1.5, 10.0
-# The pause after a refusal of the token doubles between these times.
+# The bounds of the exponential backoff after a replica has refused the token.
 FIRST_DENIED_S, MAX_DENIED_S = 0.1, 5.0
-# Timeout of a plain request, which finds out if a replica without events is alive.
+# Timeout of the ``/ready`` request that checks whether a replica is alive when its
+# stream delivers no events.
 CHECK_S = 2.0
-# The clients of a lost replica spread their reconnections over this time.
+# The maximum random delay before a reconnect, so that the clients of a failed replica
+# do not all reconnect at once.
 SPREAD_S = 0.25
 _STREAM = "text/event-stream"
 # The client backs off from an overloaded replica separately for each kind of request.
 # This is the kind of the requests that open event streams.
 KIND = "events"
-# How many bytes of a refusal are read.
+# The most bytes that are read from the body of an error response.
 _MAX_REFUSAL_BYTES = 4_096
 _HELD_BACK = "perhaps a proxy buffers the stream"
 _NO_SUCH_PATH = (404, 405, 406, 501)
@@ -83,7 +87,7 @@ _log = logging.getLogger("registry.client")
 
 
 class NoEvents(Exception):
-    """The registry answers, but streams of events do not arrive."""
+    """The registry responds, but streams of events do not arrive."""
 
 
 class Busy(ConnectionError):
@@ -117,7 +121,7 @@ class Feed:
     ) -> None:
         """Create a feed that follows no service yet.
 
-        - ``on_new_cluster`` is called if the cluster lost its data and began again.
+        - ``on_new_cluster`` is called if the cluster has lost its data.
         - ``is_unnoted`` is called before each new stream. If it returns True, the
           registry is told not to record this client as a caller of the services.
         - ``on_forbidden`` gets each service that the token may no longer discover.
@@ -129,10 +133,12 @@ class Feed:
         self._on_forbidden = on_forbidden
         self._disk = cache or DiskCache()
         self._views: dict[str, set[View]] = {}
-        # The lists from disk that no replica has confirmed yet; see ``View.saved_s``.
+        # For each list from disk that no replica has confirmed yet, the Unix time of
+        # its last confirmation before it was saved; see ``View.saved_s``.
         self._saved_s: dict[str, float] = {}
-        # The views that only cache a list. The registry does not record the client as a
-        # caller of a service because of such a view.
+        # The views that ``call`` uses as its cache, as opposed to those from ``watch``.
+        # Such a view does not make the registry record the client as a caller of the
+        # service.
         self._caches: set[View] = set()
         self._mirror = Mirror()
         self._freshness = Freshness()
@@ -147,22 +153,23 @@ class Feed:
         # time.
         self._min_index = 0
         self._polled_until_s = 0.0
-        # The length of the last polling period; 0 if events have arrived since.
+        # The length of the last polling period; 0 if events have arrived since then.
         self._polled_s = 0.0
         # Since when replicas have refused the event stream; None if they accept it.
         # ``_is_gentle`` is True while infrequent plain reads replace the stream.
         self._refused_s: float | None = None
         self._is_gentle = False
-        # The pause after the last refusal of the token; 0 if the token was accepted
-        # since.
+        # The current backoff after a refusal of the token; 0 once the token is
+        # accepted.
         self._denied_s = 0.0
         # The URL of the replica whose stream the feed follows.
         self._url = ""
         # When polling last read each service.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
-        # Gets the services that have changed or begun to fail, or whose news may have
-        # been missed.
+        # Called with the services that have changed or begun to fail, or whose events
+        # may have been missed. The reporter then stops deferring its reports on these
+        # services.
         self.on_news: Callable[[Collection[str]], None] = lambda _: None
         self._is_streaming = False
         # True if a service was added, or a newer list was read, after the stream was
@@ -185,8 +192,8 @@ class Feed:
         view = View(name, self._freshness, self._remove)
         listing = first if isinstance(first, Listing) else first.listing()
         is_new = name not in self._views
-        # All views share one freshness. So only the first view may set it: reading this
-        # service says nothing about the age of the other views' lists.
+        # All views share one ``Freshness``. Only the first view may set it, because
+        # reading this service says nothing about the age of the other views' lists.
         if not self._views:
             age_s = 0 if isinstance(first, Listing) else time.time() - first.confirmed_s
             self._freshness.heard(is_live=listing is first, ago_s=max(0, age_s))
@@ -202,8 +209,8 @@ class Feed:
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
-            # No view has made the client a caller of this service yet. Reconnect, so
-            # that the registry records the client as a caller.
+            # So far the service has only cache views, for which the registry records no
+            # caller. Reconnect, so that it records the client as a caller now.
             self._end_stream()
         self._views[name].add(view)
         self._show({name})
@@ -213,7 +220,7 @@ class Feed:
         return view
 
     def refresh(self, name: str, listing: Listing) -> None:
-        """Show a list that was just read, if the service is still watched."""
+        """Update the views with a list just read, if the service is still watched."""
         if name in self._views:
             self._put_if_newer(name, listing)
             self._show({name})
@@ -223,8 +230,8 @@ class Feed:
     def compare(self, name: str, listing: Listing, url: str) -> None:
         """Apply a list that was read from ``url`` because calls are failing.
 
-        Connect again if the replica that sends the stream has missed a change, or if
-        another replica had to answer the read.
+        Reconnect the stream if its replica has missed a change, or if the read had to
+        fail over from that replica to another.
         """
         if name not in self._views:
             return
@@ -255,7 +262,7 @@ class Feed:
                 self._reconnect()
 
     def is_followed(self, name: str) -> bool:
-        """True if a stream brings the news of a service at once."""
+        """True if the client gets this service's changes at once, by a stream."""
         return self._is_streaming and name in self._views
 
     def _note_streaming(self, *, is_streaming: bool) -> None:
@@ -264,7 +271,7 @@ class Feed:
             self.on_news(self._views)
 
     def renamed(self) -> None:
-        """Connect again under the client's new name. Any thread may call it."""
+        """Reconnect under the client's new caller name. Any thread may call it."""
         if (task := self._task) is not None:
             with suppress(RuntimeError):  # The loop is closed.
                 task.get_loop().call_soon_threadsafe(self._end_stream)
@@ -293,7 +300,8 @@ class Feed:
             self._task.cancel()
             self._task = None
         elif views <= self._caches and not self._is_closed:
-            # Otherwise the registry would still count the client as a caller.
+            # The service has only cache views left, or none. Reconnect, so that the
+            # registry stops counting the client as its caller.
             self._end_stream()
 
     def _used(self) -> list[str]:
@@ -351,7 +359,7 @@ class Feed:
                     self._on_lost(url, error)
                     is_silent = isinstance(error, TimeoutError)
             except Exception as error:
-                # A defect must not end this task, or the views would no longer change.
+                # A bug must not end this task, or the views would no longer change.
                 _log.exception("Following events failed unexpectedly")
                 self._on_lost(url, error)
             finally:
@@ -364,7 +372,7 @@ class Feed:
                 await self._asker.look_ahead(url)
 
     def _reads_instead(self, wait_s: float) -> bool:
-        """Tell if plain reads should replace a stream that replicas keep refusing.
+        """True if polling should replace a stream that replicas keep refusing.
 
         ``wait_s`` is the backoff before the next try of the stream.
         """
@@ -397,7 +405,7 @@ class Feed:
     def _on_no_answer(self) -> None:
         self._freshness.lost()
         if self._is_gentle:
-            # No replica answers. Polling does not help in an outage, so go back to
+            # No replica responds. Polling does not help in an outage, so go back to
             # trying the stream.
             self._stop_polling()
 
@@ -422,8 +430,8 @@ class Feed:
     async def _follow(self, url: str) -> None:
         """Handle one replica's events until either side ends the stream."""
         parser, began_s = EventParser(), now_s()
-        # Whether the stream is open, and whether it has delivered a whole block (all
-        # the events of one log index).
+        # ``is_open``: the response's headers have arrived. ``is_heard``: the stream has
+        # delivered a whole block (all the events of one log index).
         is_open = is_heard = False
         self._is_outdated = False
         try:
@@ -462,7 +470,7 @@ class Feed:
             raise
 
     async def _is_alive(self, url: str) -> bool:
-        """Tell if a replica responds to ``GET /ready`` with a status below 500."""
+        """True if a replica responds to ``GET /ready`` with a status below 500."""
         try:
             answer = await self._transport.exchange(
                 url, "GET", "/ready", None, within_s=CHECK_S
@@ -484,8 +492,8 @@ class Feed:
     def _on_events(self, url: str, *, lasted_s: float) -> None:
         """Reset the polling backoff once a stream has worked for longer than SIGN_S.
 
-        The first events are no proof: a proxy may pass on the beginning of a stream,
-        and hold back the rest.
+        The first events do not prove that the stream works: a proxy may forward the
+        beginning of a stream, and hold back the rest.
         """
         if self._polled_s and lasted_s > SIGN_S:
             self._polled_s = 0.0
@@ -608,9 +616,9 @@ class Feed:
         self._disk.confirm(names, age_s)
 
     def _hold(self, name: str) -> None:
-        """Keep a service's instances for a while, as polling has found a new cluster.
+        """Keep a service's instances for a while after polling has detected data loss.
 
-        That cluster has lost its data, so its list may still lack running instances.
+        The cluster has restarted empty, so its list may still lack running instances.
         """
         if self._mirror.hold(name, now_s()):
             self._handle_new_cluster()

@@ -1,15 +1,16 @@
-"""The files of the lists on disk. Every method blocks, so call it in a thread.
+"""The files of the disk cache. Every method blocks, so call it in a thread.
 
-    FOLDER/CALLER-URLS.cluster    a ``Cluster``: where the given URLs have led
+    FOLDER/CALLER-URLS.cluster    a ``Cluster``: the cluster at the configured URLs
     FOLDER/OWNER-KEY.list         a ``SavedList``
 
 Line 1 of a file has FORMAT, and a SHA-256 of the file name and line 2. Line 2 is JSON.
-All parts of the file names are hashes. ``OWNER`` is the hash of the caller and the
-cluster's id, or of the caller and the given URLs if the replicas name no id. ``KEY`` is
-the hash of the service's name.
 
-A file is replaced by a rename, so processes can share the folder without a lock.
-Nothing is synced: a file that a crash has damaged counts as missing.
+All parts of the file names are hashes. ``OWNER`` is the hash of the caller and the
+cluster's id, or of the caller and the configured URLs if the replicas send no id.
+``KEY`` is the hash of the service's name.
+
+A file is replaced by a rename, so processes can share the folder without a lock. There
+is no fsync: a file that a crash has damaged counts as missing.
 """
 
 import hashlib
@@ -29,7 +30,7 @@ from registry.client.listing import Entry, Listing, PolicyEvent
 from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import DEFAULT, Policy
 
-# Files of another format count as missing.
+# The version of the file format. Files of another version count as missing.
 FORMAT = 1
 MAX_FILE_BYTES = 16 * 1024 * 1024
 # Limits for the whole folder, which several callers may share. The oldest files are
@@ -107,7 +108,7 @@ class ListFiles:
         return ListFiles(self.folder, self._caller, self.max_age_s, cluster)
 
     def find_cluster(self) -> Cluster | None:
-        """Return the saved cluster for the given URLs.
+        """Return the saved cluster for the client's configured URLs.
 
         Without an exact match, return the newest saved cluster that contains all of
         these URLs.
@@ -140,7 +141,7 @@ class ListFiles:
     def write(self, lists: Mapping[str, SavedList], *, prunes: bool) -> None:
         """Save lists by their keys. A failed write does not stop the other writes.
 
-        ``prunes``: also write the cluster's file, and delete old files.
+        If ``prunes`` is True, also write the cluster's file, and delete old files.
         """
         self.folder.mkdir(0o700, parents=True, exist_ok=True)
         failure: OSError | None = None
@@ -200,8 +201,8 @@ class ListFiles:
         count = total_bytes = 0
         for age_s, size, name in sorted(files):
             count, total_bytes = count + 1, total_bytes + size
-            # Delete only this caller's lists for their age. Other callers that share
-            # the folder may allow a different maximum age.
+            # Only this caller's lists are deleted because of their age. Other callers
+            # that share the folder may allow a different maximum age.
             is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
             is_old = is_expired if name.count(".") == 1 else age_s > ABANDONED_S
             if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:
@@ -209,13 +210,15 @@ class ListFiles:
 
 
 def _undo_fs_group(folder: int) -> None:
-    """Take back the permissions that Kubernetes has given to the pod's ``fsGroup``.
+    """Remove the permissions that Kubernetes has given to the pod's ``fsGroup``.
 
     Before a pod starts, the kubelet gives each file of a volume to that group, and adds
-    0660 to its mode, or 2770 for a folder. It keeps the owner. The pod's processes are
-    in the group, and we must trust them not to have changed a file since.
+    0660 to the file's mode, or 2770 for a folder. It keeps the owner. The client would
+    refuse such a group-writable cache. Only the pod's processes are in the group, and
+    we must trust them not to have changed a file.
 
-    Any other folder stays as it is, because its owner may share it on purpose.
+    A folder that does not look like the kubelet's work stays as it is, because its
+    owner may share it on purpose.
     """
     found = os.fstat(folder)
     if not (
@@ -230,12 +233,13 @@ def _undo_fs_group(folder: int) -> None:
             own = os.fstat(file.fileno())
             if (stat.S_IMODE(own.st_mode), own.st_gid) == (0o660, found.st_gid):
                 os.fchmod(file.fileno(), 0o600)
-    # The folder comes last, so that no process finds it closed before its files are.
+    # Change the folder last. Another process that finds the folder private skips this
+    # function, so the files must already be private by then.
     os.fchmod(folder, stat.S_IMODE(found.st_mode) & ~stat.S_IRWXG)
 
 
 def _reading(name: str, folder: int) -> BinaryIO:
-    # A named pipe must not block the call of ``open``.
+    # Use O_NONBLOCK, so that ``open`` does not block if the file is a named pipe.
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     return open(name, "rb", opener=lambda n, _: _open(n, flags, folder))
 
@@ -256,8 +260,8 @@ def _replace(name: str, folder: int, value: SavedList | Cluster, at_s: float) ->
     """Replace a file atomically.
 
     If that fails, delete the former file, because it may hold a policy that has since
-    been undone. A read-only disk prevents that, so there the former list stays usable
-    until its maximum age.
+    been reverted. On a read-only disk the deletion fails as well, so the former list
+    stays usable until its maximum age.
     """
     body = msgspec.json.encode(value)
     content = b"\n".join([_head(name, body), body])

@@ -1,19 +1,20 @@
-"""The lists and policies of the watched services, updated by events.
+"""The instance lists and policies of the watched services, updated by events.
 
     reset ... instance, instance ... id    the whole state, then each change
               instance, gone ... id
 
-A block of events is applied when its id has arrived; an incomplete block has no effect.
-So the lists always show the state at one index, and the index only grows.
+A *block* is all the events of one log index, and only its last event has an id. A block
+is applied when that id has arrived; an incomplete block has no effect. So the lists
+always show the state at one index, and the index only grows.
 
-The first block of each stream, and each block with a ``reset``, has all policies. An
-older replica sends no policies. The client then drops its policies, because it would
-miss their changes.
+The first block of each stream, and each block with a ``reset``, has all policies. A
+replica of an older version sends no policies. The client then drops the policies that
+it has, because it would miss their changes.
 
-If the cluster loses its data and begins again, it has no instances until the services
+If the cluster loses its data and restarts empty, it has no instances until the services
 have registered again. An empty list would be wrong, as the services still run. So the
-former instances are shown for ``HELD_S``, unless an event says that they are gone.
-Leadership does not outlast its cluster, so the former leader loses its tag.
+former instances are kept for ``HELD_S``, unless an event says that they are gone.
+Elections are lost with the cluster's data, so a former leader loses its tag.
 """
 
 import time
@@ -33,8 +34,8 @@ from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import Policy
 from registry.support.names.addresses import canonical_host
 
-# How long the instances of a former cluster stay listed. Services that use this library
-# register again sooner, at their next heartbeat.
+# How long the client keeps its instances after the cluster has lost its data. Services
+# that use this library register again sooner than that, at their next heartbeat.
 HELD_S = 20.0
 # The size limit for the events of one log index. It is enough for a service of half a
 # million instances.
@@ -68,7 +69,8 @@ class Mirror:
         # The cluster that sent the last block.
         self.cluster = ""
         self._services: dict[str, Service] = {}
-        # The index at which each list was read; it includes all events up to there.
+        # The index at which each service's list was read. The list already includes all
+        # events up to that index.
         self._read_at: dict[str, int] = {}
         # The services that have a host that is not spelled in its canonical form. Older
         # registries treat each spelling as a different instance, so ``entries`` must
@@ -91,7 +93,7 @@ class Mirror:
         return _index_of(self.last_id)
 
     def half_open(self, name: str) -> tuple[Instance, ...]:
-        """Return the instances that wait for trial calls."""
+        """Return the instances whose breaker is half-open, so they need trial calls."""
         entries = self._services.get(name, {}).values()
         return tuple([e.instance for e in entries if e.breaker and e.is_on_trial])
 
@@ -107,9 +109,9 @@ class Mirror:
         shown = self._former(name) | self._services.get(name, {})
         in_order = sorted(shown)
         if name in self._respelled:
-            # Keep one entry of those that spell the same address differently. Prefer a
-            # listed entry, and then the canonical spelling, which belongs to the newer
-            # registration.
+            # If several entries spell the same address differently, keep only one.
+            # Prefer a listed entry, and then the canonical spelling, which belongs to
+            # the newer registration.
             in_order.sort(key=lambda one: (shown[one].listed, _place(one) == one))
             in_order = sorted({_place(one): one for one in in_order}.values())
         return [shown[address] for address in in_order]
@@ -164,7 +166,7 @@ class Mirror:
         self.discard_block()
 
     def put(self, name: str, listing: Listing) -> None:
-        """Set a whole list, and the policy."""
+        """Replace a service's whole list and its policy."""
         self._read_at[name] = listing.index
         self._services[name] = {
             (entry.instance.host, entry.instance.port): entry
@@ -186,8 +188,9 @@ class Mirror:
     def hold(self, name: str, now_s: float) -> bool:
         """Keep showing a service's current instances after the cluster lost its data.
 
-        Return True for the first such service. That starts one timer of ``HELD_S`` for
-        all of them, after which ``release`` drops the kept instances.
+        Return True if this is the first service to be kept. That call sets one deadline
+        for all services, ``HELD_S`` from now, after which ``release`` drops the kept
+        instances.
         """
         self._held[name] = dict(self._services.get(name, {}))
         if self._held_until_s is not None:
@@ -196,7 +199,7 @@ class Mirror:
         return True
 
     def release(self, now_s: float) -> set[str]:
-        """Drop the former cluster's instances when it is time; return the names."""
+        """Drop the instances kept by ``hold`` if it is time; return their services."""
         if self._held_until_s is None or now_s < self._held_until_s:
             return set()
         names, self._held, self._held_until_s = set(self._held), {}, None
@@ -282,7 +285,7 @@ def _index_of(id: str) -> int:
 
 
 def _read(event: Event) -> ParsedEvent:
-    """Parse one event. Kinds of later versions are ignored. Raises Garbage."""
+    """Parse one event, ignoring unknown kinds of event. Raises Garbage."""
     match event.kind:
         case "instance":
             return (

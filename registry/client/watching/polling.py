@@ -1,9 +1,11 @@
-"""Follows services by blocking queries when events do not arrive.
+"""Watches services by blocking queries when the event stream does not work.
 
-A proxy may end requests that wait for long. If plain reads still work, the queries wait
-half as long from then on, and finally not at all. Blocking queries occupy connections,
-so a client with many services uses plain reads instead. A replica that refuses watchers
-refuses blocking queries, too, so it gets only a few plain reads.
+A proxy may abort requests that wait for long. If a blocking query fails but a
+non-blocking read works, later queries wait only half as long, and finally not at all.
+
+Each blocking query occupies a connection, so a client with many services uses
+non-blocking reads instead. A replica that refuses event streams also refuses blocking
+queries, so it gets only infrequent non-blocking reads.
 """
 
 import asyncio
@@ -40,7 +42,8 @@ CHANGED_PAUSE_S = 0.2
 # query occupies a connection, and the program's other reads need connections too.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
-# The rate of reads for replicas that refuse watchers, as they may be overloaded.
+# The rate of reads while replicas refuse event streams. It is low, as they may be
+# overloaded.
 GENTLE_READS_PER_S = 2.0
 UNKNOWN_HISTORY = "index_unknown_history"
 
@@ -75,7 +78,8 @@ async def listing_of(
                 f"{service_path(name)}/routing", min_index=max(min_index, answer.index)
             )
         except Refused as error:
-            # During an upgrade, an older replica may get this second read.
+            # Ignore a 404: during an upgrade, this second read may reach an older
+            # replica that has no ``/routing``.
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
         else:
@@ -102,10 +106,11 @@ class Polling:
         on_new_cluster: Callable[[str], None],
         on_refused: Callable[[str, Refused], None] = lambda *_: None,
     ) -> None:
-        """Each query ends with a call of ``listed``, ``on_refused`` or ``lost``.
+        """Set the callbacks.
 
-        ``on_new_cluster`` is called before the first response of a cluster that lost
-        its data and began again.
+        Each query ends with a call of ``listed``, ``on_refused`` or ``lost``.
+        ``on_new_cluster`` is called before the first list from a cluster that has lost
+        its data.
         """
         self._asker = asker
         self._listed = listed
@@ -140,14 +145,16 @@ class Polling:
         self._wait_s = 0
         self._pause_s = max(PAUSE_S, len(names) / GENTLE_READS_PER_S)
         async with asyncio.TaskGroup() as group:
-            # In a fixed order, frequent restarts would starve the last services.
+            # Use a random order. In a fixed order, the last services would never be
+            # read if polling is restarted often.
             for name in random.sample(list(names), len(names)):
                 with unnoted(name not in used):
                     group.create_task(self._follow(name, index))
                 await asyncio.sleep(1 / GENTLE_READS_PER_S)
 
     async def _follow(self, name: str, index: int = 0) -> None:
-        # The wait of the blocking query that has just failed; 0 if none has failed.
+        # The wait time of the blocking query that has just failed; 0 if none has
+        # failed.
         failed_s = 0
         while True:
             asked_s, wait_s = now_s(), 0 if failed_s else self._wait_s

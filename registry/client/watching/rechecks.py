@@ -1,7 +1,8 @@
 """Reads a service again when its calls fail or are overdue: its list may be outdated.
 
-A frozen replica looks like a quiet replica until its stream has been silent for 40 s. A
-read, in contrast, switches to another replica after a second.
+The event stream is not enough: a frozen replica looks like a replica without news until
+its stream has been silent for 40 s. A read, in contrast, switches to another replica
+after a second.
 """
 
 import asyncio
@@ -63,6 +64,6 @@ class Rechecks:
             except (RegistryError, TimeoutError) as error:
                 _log.debug("%s could not be read again: %r", name, error)
             except Exception:
-                # A defect must not end this task, or no list would be checked again.
+                # A bug must not end this task, or no list would be checked again.
                 _log.exception("Reading a service again failed unexpectedly")
             await asyncio.sleep(next_s - loop.time())

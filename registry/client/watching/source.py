@@ -27,13 +27,14 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# A client without a name gets one when it registers, and many programs watch other
-# services before they register. So for this long, an unnamed client tells the registry
-# not to record it as a caller. Otherwise the registry would show the client twice for a
-# day: once without its name, and once with it.
+# A client without a caller name gets that name when it registers, and many programs
+# watch other services before they register. So for this long, an unnamed client tells
+# the registry not to record it as a caller. Otherwise the registry would show the
+# client twice for a day: once without its name, and once with it.
 NAME_WAIT_S = 10.0
-# Settings of ``refresh``: how long a read counts as fresh, its timeout, and the pause
-# after a failure, so that an outage of the registry delays few calls.
+# Settings of ``refresh``. A list counts as fresh for FRESH_S after it was read.
+# REFRESH_WITHIN_S is the timeout of a refresh. After a failure, there is no refresh for
+# REFRESH_AGAIN_S, so that an outage of the registry delays few calls.
 FRESH_S = 1.0
 REFRESH_WITHIN_S = 1.0
 REFRESH_AGAIN_S = 10.0
@@ -49,7 +50,7 @@ class ServicePage(msgspec.Struct):
 
 
 class ViewSource:
-    """Owns a client's feed, which ``watch`` and ``call`` share."""
+    """Creates a client's views, and owns the feed that ``watch`` and ``call`` share."""
 
     def __init__(
         self,
@@ -83,7 +84,7 @@ class ViewSource:
         caller.on_change = self.feed.renamed
 
     async def watch(self, name: str) -> View:
-        """Follow a service. The client is its caller until the view is closed."""
+        """Watch a service. The client counts as its caller until the view is closed."""
         # An unnamed client may get a name later, when it registers. It can then reopen
         # its stream under that name, but it cannot change a read that was already
         # recorded. So it tells the registry not to record its first read.
@@ -139,7 +140,7 @@ class ViewSource:
 
     @contextmanager
     def noting_refusals(self, name: str = "") -> Iterator[None]:
-        """Delete all lists on disk after a 401, and this service's after a 403."""
+        """Delete all cached lists on a 401 in the block, or ``name``'s on a 403."""
         try:
             yield
         except Refused as error:
@@ -168,12 +169,12 @@ class ViewSource:
             self.feed.renamed()
 
     async def exists(self, name: str, *, is_noted: bool) -> bool:
-        """Tell if a service has instances or a policy, without following it."""
+        """True if a service has instances or a policy. This does not watch it."""
         listing = await self._read(name, is_cache=True, is_unnoted=not is_noted)
         return bool(listing.entries or listing.policy.whole())
 
     async def peek(self, name: str) -> list[Instance]:
-        """Read a service without becoming its caller."""
+        """Read a service's instances without being recorded as its caller."""
         with unnoted():
             answer = await self._ask(name)
         return decoded(answer, InstanceList).instances
@@ -181,7 +182,7 @@ class ViewSource:
     async def services(
         self, after: str, limit: int, datacenter: str = ""
     ) -> ServicePage:
-        """Return the services whose names follow ``after``; by default local ones."""
+        """Return a page of services after the name ``after``, by default local ones."""
         query = f"?after={quote(after, safe='')}&limit={limit}"
         if datacenter:
             query += f"&datacenter={quote(datacenter, safe='')}"

@@ -39,9 +39,10 @@ from registry.support.names.leader_tag import LEADER
 from registry.support.names.remote_names import is_remote
 
 # The lists count as up to date for this long after the stream last sent something. A
-# replica sends a sign of life every 15 s.
+# replica sends a keepalive every 15 s.
 SIGN_S = 20.0
-# Outages that last longer than this are logged. The restart of a replica is shorter.
+# An outage is logged only if it lasts longer than this, so that the restart of a
+# replica is not logged.
 LOG_AFTER_S = 3.0
 # When an instance loses a tag, such as ``leader``, calls that need the tag wait up to
 # this long for another instance to get it. That is enough for a leader under `registry
@@ -93,9 +94,10 @@ def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
 
 
 class _Plan(NamedTuple):
-    """The destinations to try for one kind of call, cached while ``inputs`` is equal.
+    """The cached destinations for one kind of call, valid while ``inputs`` is equal.
 
-    ``destinations`` has them in order, and ``by_name`` groups them by service.
+    ``destinations`` lists them in the order in which they are tried, and ``by_name``
+    groups them by service.
     """
 
     inputs: object
@@ -112,19 +114,21 @@ class Freshness:
         self._is_live = False
         # When the present outage began; None while there is none.
         self._lost_s: float | None = None
-        # Whether this outage has been logged, and whether a refusal of the token has.
+        # Whether the current outage has been logged, and whether it was logged as a
+        # refusal of the token.
         self._is_logged = self._is_refusal_logged = False
         # The reason that a replica gave for refusing the token. It is cleared when
         # changes arrive again.
         self.refusal = ""
-        # How old the data of our replica may be; above 0 if it hears no leader.
+        # How stale the data of the replica that sends the stream may be. It is above 0
+        # if that replica has lost contact with the leader.
         self.replica_age_s = 0.0
 
     def heard(self, *, is_live: bool = True, ago_s: float = 0.0) -> None:
-        """Record a sign of life of the stream of changes.
+        """Record that the stream, or polling, has confirmed the lists.
 
-        ``is_live``: the next change will arrive at once, too. Otherwise the lists were
-        up to date ``ago_s`` seconds ago.
+        If ``is_live`` is True, the next change will arrive as soon as it happens.
+        Otherwise the lists were up to date ``ago_s`` seconds ago.
         """
         self._heard_s, self._is_live = self._clock() - ago_s, is_live
         self._lost_s, self.refusal = None, ""
@@ -163,13 +167,13 @@ class Freshness:
 
 
 class View:
-    """The instances of one service that take calls, as a list that stays up to date.
+    """The listed instances of one service, which the registry keeps up to date.
 
     ``instances``, ``age_s`` and ``pick`` do not block, and may be used from any thread.
     If no replica can be reached, the last list stays, and ``age_s`` says how old it is.
 
-    ``async for change in view`` begins with the present list. If the loop is slower
-    than the changes, it gets the newest list and skips those between.
+    ``async for change in view`` begins with the current list. If the loop's body is
+    slower than the changes, it gets the newest list, and skips the lists in between.
     """
 
     def __init__(
@@ -189,9 +193,11 @@ class View:
         self._tags: set[Tags] = set()
         self._has = _finder(self._tags)
         # Until this time, a missing tag may be moving to another instance, so calls
-        # wait for it. A new view also waits, as it may begin during a handover.
+        # that need the tag wait for it. A new view also starts with this wait, as it
+        # may be created during a handover.
         self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
-        # These wake the threads and the tasks that wait for a tag.
+        # The condition wakes the threads that wait for a tag, and the event wakes the
+        # tasks.
         self._retagged = threading.Condition(self._lock)
         self._retagged_event = asyncio.Event()
         # The remaining attributes are for other modules of the library.
@@ -215,10 +221,12 @@ class View:
         # When the list must be read again before use. This matters only where the
         # loop's thread may be paused, as under uWSGI.
         self.fresh_until_s = 0.0
-        # The last arguments of ``update``, and the failover services that they name.
+        # The latest arguments of ``update``, and the failover services of the policy in
+        # them.
         self._latest: _Update = (), None, (), USUAL
         self.failover: tuple[str, ...] = ()
-        # True while a new policy is held back until its standby views have loaded.
+        # True while a new policy is held back until the views of its failover services
+        # have loaded.
         self.holds_policy = False
         # The views of the policy's failover services; ``Failovers`` keeps them.
         self.standbys: tuple[View, ...] = ()
@@ -228,8 +236,8 @@ class View:
         # Called when the names of the failover services change, and when the view
         # closes.
         self.on_failover: Callable[[], None] = lambda: None
-        # All addresses, including the unlisted ones. ``on_update`` is called after each
-        # change of them, and when the view closes.
+        # The entries of all addresses, including the unlisted ones. ``on_update`` is
+        # called after each change of the entries, and when the view closes.
         self.entries: Sequence[Entry] = ()
         self.on_update: Callable[[], None] = lambda: None
         # Called with the service, tags and zone of a pick that failed although the
@@ -288,7 +296,8 @@ class View:
           same instance with ``consistent_hash``.
         - ``zone``: the caller's zone. By default, instances in other zones are picked
           only if this zone has none.
-        - ``headers``, ``attributes``: those of the call, for the policy's routes.
+        - ``headers``, ``attributes``: the call's headers and attributes, which the
+          policy's routes match.
         - ``exclude``: addresses to leave out, for example after a failed try.
         - ``tag``: pick only an instance with this tag, or with all of these tags.
 
@@ -382,7 +391,7 @@ class View:
         return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
-        """Wait for an instance with these tags, like ``choose``, but on the loop."""
+        """Like the wait in ``choose``: wait for these tags, but without blocking."""
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
             with suppress(TimeoutError):
@@ -420,7 +429,10 @@ class View:
         attributes: Mapping[str, object] | None = None,
         tags: Tags = (),
     ) -> int:
-        """Return how many instances could take such a call, failover included."""
+        """Return how many instances could take a call with these options.
+
+        The number includes the instances of failover services.
+        """
         if self._router.is_plain and not (tags or exclude):
             return len(self.instances)
         count, plan = 0, self._plan_for(zone, headers, attributes, tags)
@@ -456,7 +468,7 @@ class View:
 
     @property
     def is_busy(self) -> bool:
-        """True while a call is in progress, also at a failover service."""
+        """True while a call is in progress at this service or a failover service."""
         return any(view._router.loads for view in (self, *self.standbys))
 
     def began(self, instance: Instance, call: CallState | None = None) -> None:
@@ -465,12 +477,12 @@ class View:
             self._router.began(instance, call)
 
     def hangs(self, call: CallState, limit_s: float = 0.0) -> bool:
-        """Tell if a running call has waited too long; see ``Avoidance.is_overdue``."""
+        """True if a running call has waited too long; see ``Avoidance.is_overdue``."""
         with self._lock:
             return self._router.is_overdue(call, limit_s)
 
     def count_avoided(self) -> int:
-        """Return how many instances this caller avoids, as sick or unreachable."""
+        """Return how many instances this caller avoids, as ejected or unreachable."""
         with self._lock:
             return self._router.count_avoided()
 
@@ -483,8 +495,8 @@ class View:
     ) -> None:
         """Record the end of a call.
 
-        ``is_reached``: whether it got a connection, if that is known. If it did not,
-        the next calls prefer other instances for some seconds.
+        ``is_reached`` says whether the call got a connection; it is None if that is
+        unknown. If it is False, the next calls prefer other instances for some seconds.
         """
         with self._lock:
             self._router.ended(instance, call, is_reached=is_reached)
@@ -496,9 +508,10 @@ class View:
         entries: Sequence[Entry] | None = None,
         defaults: Defaults = USUAL,
     ) -> None:
-        """Replace the list by a newer one. ``routing`` is None without a policy.
+        """Replace the list with a newer one. ``routing`` is None without a policy.
 
-        ``entries``: all addresses, as a pick by tag also finds unlisted instances.
+        ``entries`` also has the unlisted instances, because a pick by tag can select
+        them.
         """
         if entries is None:
             entries = (routing or Routing.of(instances)).entries
