@@ -1,8 +1,11 @@
 """`registry proxy`: the client library behind a port, for programs in any language.
 
-    connections -> addressing -> services -> relay -> exchange -> pool
-         '-> plain -> short_calls (the usual call; it hands all others to relay)
+A call passes through these modules:
 
-The library picks, retries and reports. This package only moves the bytes, and
-keeps a record of each call (``records``) for its metrics, access log and traces.
+    connections -> addressing -> services -> relay -> exchange -> pool
+          '-> plain -> short_calls (a fast path; it hands other calls to relay)
+
+The client library picks instances, retries and reports. This package only moves the
+bytes, and keeps a record of each call (``records``) for the proxy's metrics, access log
+and traces.
 """

@@ -11,16 +11,16 @@ from registry.telemetry.log_format import json_line, safe_text, timestamp
 from registry.telemetry.log_writer import LineWriter, write_all, writing_to
 
 MAX_WORD_CHARS = 320
-# How long a stopping proxy waits for its last lines.
+# How long the proxy waits at shutdown for its last log lines to be written.
 FLUSH_S = 1.0
 _GATHER_S = 0.01
 
 
 class AccessLog:
-    """The lines of `--access-log`."""
+    """Writes the log of `--access-log`."""
 
     def __init__(self, path: str, caller: str) -> None:
-        """``-`` is stdout. Raises OSError if the file cannot be opened."""
+        """The path ``-`` means stdout. Raises OSError if the file cannot be opened."""
         self._caller = caller or None
         write = writing_to(sys.stdout) if path == "-" else _RotatedFile(path).write
         self.lines = LineWriter(
@@ -76,7 +76,8 @@ class _RotatedFile:
 
     def write(self, data: bytes) -> None:
         if not self._is_in_place():
-            with suppress(OSError):  # Until that works, the former file gets the lines.
+            # If the path cannot be reopened, keep writing to the former file.
+            with suppress(OSError):
                 former, self._descriptor = self._descriptor, self._open()
                 os.close(former)
         write_all(self._descriptor, data)
@@ -88,7 +89,7 @@ class _RotatedFile:
             return False
 
     def _open(self) -> int:
-        # Otherwise a named pipe without a reader would block.
+        # Without O_NONBLOCK, opening a named pipe that has no reader would block.
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK
         return os.open(self._path, flags, 0o640)
 

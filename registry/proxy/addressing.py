@@ -1,9 +1,11 @@
-"""Reads which service a request names, and refuses requests of foreign web pages.
+"""Finds the service that a request names, and refuses cross-site browser requests.
 
-GET /shop/cart          with any Host, as a program may pass on its client's
-GET /cart               only with --by-host; Host: shop, or shop.localhost
-GET /cart               at the service's own port, from --http
-GET http://shop/cart    from a client that has ``http_proxy``
+A request can name the service in four ways:
+
+    GET /shop/cart          Host is ignored: a server may forward its own client's Host
+    GET /cart               only with --by-host; Host: shop, or shop.localhost
+    GET /cart               at a port that --http has dedicated to the service
+    GET http://shop/cart    from a client that has ``http_proxy`` set
 """
 
 import re
@@ -29,11 +31,11 @@ from registry.support.names.addresses import (
 )
 from registry.support.private_apis.request_handler import target_as_sent
 
-# The proxy's own routes. No service's name begins with a dash.
+# The path prefix of the proxy's own routes. No service's name begins with a dash.
 OWN_PREFIX = "/-"
 _PREFIXED = re.compile(r"/+([^/?]*)(.*)")
 _ABSOLUTE = re.compile(r"http://([^/?]*)(.*)", re.IGNORECASE)
-# No public site can have such a name.
+# Matches the host names that no public web site can have.
 _PRIVATE_NAME = re.compile(r"[^.]*|.*\.(svc|local|internal)\.?")
 _ABOUT_THE_NAME = ("no_instance", "not_offered", "not_permitted")
 _MAX_NAME_CHARS = 1_024
@@ -44,9 +46,11 @@ class Target(msgspec.Struct, frozen=True, gc=False):
     """What a request asks for."""
 
     name: UrlName
-    # The part of the caller's path that names the service; empty if none does.
+    # The part of the caller's path that names the service, such as ``/shop``. It is
+    # empty if the service is named in another way.
     prefix: str
-    # With the query, and encoded as the caller sent it.
+    # The path for the instance. It includes the query, and is encoded as the caller
+    # sent it.
     path: str
     # True at a service's dedicated port, where `Host` is passed on unchanged.
     has_port: bool = False
@@ -91,7 +95,10 @@ def target_of(
 
 
 def plain_target(path: str, host: str, by_host: bool, only: UrlName | None) -> Target:
-    """Like ``target_of``, for a request with a path that no browser has sent."""
+    """Like ``target_of``, for a request that is known not to come from a browser.
+
+    ``path`` must be a path, and not an absolute URL.
+    """
     known = _host_in(host or "localhost")
     return _target(path, known, known.is_address or not by_host, only)
 
@@ -109,7 +116,7 @@ def _target(path: str, host: _Host, is_own: bool, only: UrlName | None) -> Targe
 
 
 def with_advice(error: ProxyError, target: Target) -> ProxyError:
-    """Add advice to an error that a forgotten or mistyped name can cause."""
+    """Add advice to an error that a missing or mistyped service name can cause."""
     if error.code not in _ABOUT_THE_NAME or isinstance(error, TokenRefused):
         return error
     part = "path's first part" if target.prefix else "host"
@@ -146,14 +153,15 @@ def _check_length(text: str) -> None:
 
 
 def is_forwarded(request: web.BaseRequest) -> bool:
-    """True if a server passes on the request of its own client."""
+    """True if the caller is a server that forwards its own client's request."""
     return "X-Forwarded-For" in request.headers or "Forwarded" in request.headers
 
 
 def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
     if is_local:
-        # A page that uses DNS rebinding can add headers, but its Host has the proxy's
-        # port.
+        # A page that uses DNS rebinding can add `X-Forwarded-For` itself, but its
+        # `Host` always has the proxy's port. So also require a `Host` with another
+        # port, the default port 80.
         is_safe = is_forwarded(request) and host.port == 80 != _own_port(request)
     else:
         is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None
@@ -169,14 +177,16 @@ def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
     """Refuse a request from another site's page; see ``http/access/pages.py``."""
     headers = request.headers
     if is_forwarded(request):
-        # From a server: a page would need a CORS preflight for this header, which we
-        # refuse.
+        # A server has sent this. A foreign page could add a forwarding header only
+        # after a CORS preflight, and the proxy refuses preflights.
         return
     if site := headers.get("Sec-Fetch-Site"):
         is_foreign = site not in ("same-origin", "none")
     elif origin := headers.get("Origin"):
         is_foreign = origin != f"http://{headers.get('Host')}"
-    else:  # Except at localhost, a page's GET looks like a GET from the address bar.
+    else:
+        # Browsers send `Sec-Fetch-Site` over http only to localhost. Elsewhere, a
+        # page's GET looks like a GET from the address bar, so refuse both.
         is_browser = headers.get("User-Agent", "").startswith("Mozilla/")
         is_foreign = is_browser and not is_localhost(host.name)
     if is_foreign:

@@ -1,12 +1,13 @@
-"""Bounds the bytes that wait in the proxy for slow readers.
+"""Limits the memory that the proxy uses to buffer data for slow readers.
 
-A stalled stream holds about two reads: one that is being written, and the next. So the
-size of reads bounds the memory. Each connection begins with small reads, and may double
-them while a shared budget lasts. No stream ever waits for another.
+A stalled stream holds the data of about two reads: the read that is being written, and
+the next read. So the read size limits the memory. Each connection begins with small
+reads, and may double its read size while a shared budget lasts. No stream ever waits
+for another.
 
-A container's memory also includes the kernel's buffers. A receive buffer grows to
-megabytes while its stream is fast, and fills when it stalls. That growth is limited by
-a second budget.
+A container's memory also includes the kernel's socket buffers. A receive buffer grows
+to megabytes while its stream is fast, and fills up when the stream stalls. A second
+budget limits that growth.
 """
 
 import asyncio
@@ -19,11 +20,11 @@ from registry.http.connections.sockets import freeze_receive_buffer, limit_unsen
 
 MIN_READ_BYTES, MAX_READ_BYTES = 12 * 1024, 192 * 1024
 SPARE_BYTES = 8 * 1024**2
-# A stream reader pauses its connection when twice this much is buffered, as after one
-# full read.
+# The buffer size for aiohttp's stream readers. A reader pauses its connection when
+# twice this much is buffered, so after one full read of MIN_READ_BYTES.
 BUFFER_BYTES = 5 * 1024
 # The limits on the unsent bytes that the kernel holds for a connection. The small limit
-# costs CPU time, so it applies only beyond FEW_CONNECTIONS.
+# costs CPU time, so it applies only when more than FEW_CONNECTIONS are open.
 MIN_UNSENT_BYTES, MAX_UNSENT_BYTES, FEW_CONNECTIONS = 16 * 1024, 128 * 1024, 64
 # Linux's initial receive buffer, and the total by which all receive buffers may grow.
 KERNEL_FIRST_BYTES, KERNEL_SPARE_BYTES = 128 * 1024, 24 * 1024**2
@@ -31,7 +32,7 @@ _MEASURE_EVERY_BYTES = 32 * 1024
 
 
 class ReadBudget:
-    """The budget, and the single read buffer, that a group of connections shares."""
+    """The memory budgets and the read buffer that a group of connections shares."""
 
     def __init__(self) -> None:
         self.spare_bytes = SPARE_BYTES
@@ -40,13 +41,15 @@ class ReadBudget:
         self.buffer = memoryview(bytearray(MAX_READ_BYTES))
 
     def limit(self, transport: asyncio.Transport, *, reads_rest: bool = False) -> None:
-        """Limit a new connection.
+        """Apply the buffer limits to a new connection.
 
-        With ``reads_rest``, read what is left after an error.
+        If ``reads_rest`` is True, data that the kernel has already received is still
+        read after a connection error.
         """
         if not transport.is_closing():
             transport.set_protocol(_LimitedReads(self, transport, reads_rest))
-            # With this, ``drain`` returns only when the kernel has all bytes.
+            # With a limit of 0, ``drain`` returns only when the kernel has taken all
+            # bytes.
             transport.set_write_buffer_limits(0)
             self.connections += 1
             are_few = self.connections <= FEW_CONNECTIONS
@@ -78,7 +81,7 @@ class _LimitedReads(asyncio.BufferedProtocol):
             self._limit_kernel()
         if isinstance(inner, asyncio.Protocol):
             inner.data_received(bytes(budget.buffer[:nbytes]))
-        else:  # TLS
+        else:  # The TLS protocol, which has its own buffer.
             inner.get_buffer(nbytes)[:nbytes] = budget.buffer[:nbytes]
             inner.buffer_updated(nbytes)
 

@@ -19,8 +19,8 @@ from registry.proxy.plain import plain_request
 from registry.proxy.short_calls import ShortCall, ShortCalls
 from registry.support.private_apis.request_handler import RequestHandler
 
-# Longer than any usual client's idle timeout, so that we never close a connection that
-# a client is about to reuse.
+# The idle timeout of callers' connections. It is longer than any usual client's, so
+# that the proxy never closes a connection that a client is about to reuse.
 IDLE_S = 3_600.0
 FIRST_REQUEST_S = 120.0
 _POLL_EVERY_S = 0.05
@@ -47,11 +47,15 @@ class CallerConnections:
         # For each connection, a function that returns True while it has a call in
         # flight.
         self.open: dict[asyncio.Transport, Callable[[], bool]] = {}
-        # Refused connections. They stay open for a moment so that the refusal arrives.
+        # Refused connections. They stay open for a moment, so that the error response
+        # reaches the caller.
         self.refused: set[asyncio.Transport] = set()
 
     def admit(self, transport: asyncio.Transport, is_busy: Callable[[], bool]) -> None:
-        """Add a connection; its owner removes it from ``open``. Raises ProxyError."""
+        """Add a connection to ``open``. Raises ProxyError at the connection limit.
+
+        The connection's protocol must remove it from ``open`` again.
+        """
         if len(self.open) >= self.most:
             detail = f"the proxy has {self.most} connections; see --max-connections"
             raise ProxyError("too_many_connections", detail)
@@ -66,7 +70,10 @@ class CallerConnections:
         )
 
     async def finish(self, grace_s: float, hurry: asyncio.Event) -> None:
-        """Wait for the calls in flight, unless ``hurry`` is set; then close all."""
+        """Wait up to ``grace_s`` for the calls in flight; then close all connections.
+
+        Setting ``hurry`` ends the wait early.
+        """
         loop = asyncio.get_running_loop()
         end_s = loop.time() + grace_s
         await asyncio.sleep(_POLL_EVERY_S)  # Let requests in transit arrive.
@@ -78,7 +85,8 @@ class CallerConnections:
             log.warning("Proxy ends calls that have not finished", calls=busy)
         for transport in list(self.open):
             transport.abort()
-        await asyncio.sleep(_POLL_EVERY_S)  # Let the handlers count their calls.
+        # Let the cancelled handlers record their calls.
+        await asyncio.sleep(_POLL_EVERY_S)
 
     def http_protocol(
         self, handler: Handler, short_calls: ShortCalls | None = None
@@ -102,7 +110,10 @@ class CallerConnections:
 
 
 def take_short_call(request: web.BaseRequest) -> ShortCall | None:
-    """Return a request's short call, if it was handed over. The handler must end it."""
+    """Return the call that the fast path has begun for this request, if any.
+
+    The request's handler must then end that call.
+    """
     protocol = cast(_CallerProtocol, request.protocol)
     call, protocol.short = protocol.short, None
     return call
@@ -118,8 +129,8 @@ class _CallerProtocol(RequestHandler):
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
-            # Inherited from the listening socket. On macOS, setting it fails after a
-            # reset.
+            # TCP keepalive is inherited from the listening socket. Setting it again
+            # fails on macOS if the connection has been reset.
             tcp_keepalive=False,
             keepalive_timeout=IDLE_S,
             access_log=None,  # type: ignore[arg-type]
@@ -136,16 +147,17 @@ class _CallerProtocol(RequestHandler):
         self._is_refused = False
         self._short_calls = short_calls
         self.short: ShortCall | None = None
-        # The number of requests that aiohttp has finished with the connection kept
-        # alive.
+        # The number of requests that aiohttp has finished without closing the
+        # connection.
         self.handled = 0
         # The bytes of the current request's body that are still to come; 0 between
-        # requests. It stays negative after a request that is not plain, because only
-        # aiohttp knows where that ends.
+        # requests. After a request that ``plain_request`` does not recognize, the
+        # number stays negative, because only aiohttp knows where that request ends.
         self._missing_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # aiohttp forgets its transport when it begins to close it.
+        # Keep our own reference: aiohttp forgets its transport when it begins to close
+        # it.
         self.wire = own = cast(asyncio.Transport, transport)
         self._timer = self.loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
         try:
@@ -178,7 +190,7 @@ class _CallerProtocol(RequestHandler):
         self.parse(data)
 
     def parse(self, data: bytes) -> None:
-        """Give bytes to aiohttp."""
+        """Pass bytes to aiohttp's parser, or refuse the connection if it is HTTP/2."""
         if self._http2 or (not self.request_count and data.startswith(http2.PREFACE)):
             if not self._http2:
                 self.wire.write(http2.GREETING)
@@ -206,7 +218,8 @@ class _CallerProtocol(RequestHandler):
         if len(connections.refused) < connections.most:
             connections.refused.add(own)
             hang_up(own, self.loop)
-        else:  # The admitted calls need the remaining descriptors.
+        else:
+            # Close at once, as the admitted calls need the remaining file descriptors.
             own.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -229,7 +242,8 @@ class _CallerProtocol(RequestHandler):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        # The rest of the message quotes the request, which may hold secrets.
+        # Keep only the start of the message. The rest quotes the request, which may
+        # hold secrets.
         reason = (message or "").partition(":")[0]
         if isinstance(exc, LineTooLong) or reason.startswith("Too many headers"):
             bounds = f"{MAX_HEADERS} headers, and {MAX_LINE_BYTES} bytes in a line"

@@ -13,7 +13,8 @@ from registry.proxy.errors import ProxyError
 
 LOG_EVERY_S = 10.0
 MAX_LABELED_SERVICES = 200
-# The label for all other services. No service's name has brackets.
+# The metrics label for all services that have no label of their own. No service's name
+# has brackets.
 OTHER = "(other)"
 BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30)
 
@@ -22,7 +23,7 @@ log = structlog.get_logger()
 
 @dataclass(slots=True)
 class ProxyCounters:
-    """The totals since the start."""
+    """The proxy's totals since it started."""
 
     # The responses of instances, by the first digit of their status.
     answers: Counter[int] = field(default_factory=Counter)
@@ -43,18 +44,22 @@ class ProxyCounters:
 
 
 class ServiceCalls:
-    """The calls to one service."""
+    """The status counts and the latency histogram of the calls to one service."""
 
     def __init__(self) -> None:
         # Start with zeros, so that Prometheus sees the first error as an increase.
         self.statuses = Counter(dict.fromkeys(("2xx", "4xx", "5xx", "none"), 0))
-        # Not cumulative. The last one has no upper bound.
+        # The counts for BUCKETS_S, not cumulative. The extra last bucket has no upper
+        # bound.
         self.buckets = [0] * (len(BUCKETS_S) + 1)
         self.sum_s = 0.0
 
 
 class ServiceCounters:
-    """Counts calls by service. Unknown names get no label: callers can send any."""
+    """Counts calls by service.
+
+    Unknown names get no label of their own, because callers can send any name.
+    """
 
     def __init__(self, configured: Iterable[str] = ()) -> None:
         self.by_label = {name: ServiceCalls() for name in (OTHER, *configured)}

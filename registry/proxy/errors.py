@@ -1,4 +1,4 @@
-"""The proxy's own errors. A header distinguishes them from services' responses."""
+"""The proxy's own errors, which a header distinguishes from a service's responses."""
 
 from http import HTTPStatus
 
@@ -33,7 +33,7 @@ _MAX_DETAIL_CHARS = 1_000
 
 
 class ProxyError(Exception):
-    """A call that the proxy answers itself. ``code`` is one of ``STATUSES``."""
+    """An error to which the proxy itself responds. ``code`` is in ``STATUSES``."""
 
     def __init__(self, code: str, detail: str) -> None:
         self.code, self.detail = code, visible(detail[:_MAX_DETAIL_CHARS])
@@ -57,7 +57,7 @@ class StaleConnection(ProxyError):
 
 
 class TokenRefused(ProxyError):
-    """The registry's 401, reworded: the proxy needs the token, not the caller."""
+    """The registry's 401, reworded to say that the proxy's own token is the problem."""
 
     def __init__(self, refusal: Refused) -> None:
         cause = "it has none" if refusal.code == TokenRequired.code else refusal.detail

@@ -1,7 +1,8 @@
 """One try of a request, on a connection to an instance.
 
-It uses aiohttp's pool, parser and writer, but no session: a session adds headers,
-follows redirects and repeats requests, and it cannot relay a WebSocket's bytes.
+This module uses aiohttp's pool, parser and writer, but no ``ClientSession``: a session
+adds headers, follows redirects and repeats requests, and it cannot relay a WebSocket's
+bytes.
 """
 
 import asyncio
@@ -51,8 +52,8 @@ class Exchange:
     ) -> None:
         """Send the request, and wait for the response headers. Raises ProxyError.
 
-        If ``head`` is None, the request has already been sent. If ``body`` is None, the
-        body is streamed.
+        ``head`` is the request line and headers, or None if the request has already
+        been sent. If ``body`` is None, the body is streamed from ``request``.
         """
         call = self._call
         limit_s = min(self._limit_s, call.timeout_s or self._limit_s)
@@ -74,7 +75,7 @@ class Exchange:
                 if status == HTTPStatus.CONTINUE and body is None:
                     await ask_for_body(request)
         except HttpProcessingError as error:
-            # The rest of the message quotes the response.
+            # Keep only the start of the message, as the rest quotes the response.
             cause = error.message.partition(":")[0]
             raise ProxyError(
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
@@ -91,7 +92,7 @@ class Exchange:
             timer.cancel()
 
     def close(self) -> None:
-        """Keep the connection for the next request if both messages are complete."""
+        """Pool the connection if request and response are complete; else close it."""
         if self.upload is not None:
             self.upload.cancel()
         transport = self._connection.transport
@@ -108,7 +109,8 @@ class Exchange:
             self.writer.enable_chunking()
         call = self._call
         call.pause()
-        with suppress(OSError):  # Reading the response will fail, too.
+        # Ignore a write error here, as reading the response will also fail.
+        with suppress(OSError):
             while part := await self._next_part(request):
                 for piece in pieces(part, call):
                     await self.writer.write(piece, LIMIT=0)
@@ -134,10 +136,11 @@ class Exchange:
 
 
 def await_response(protocol: InstanceProtocol, *, has_body: bool) -> None:
-    """Let aiohttp parse the next bytes of an instance."""
+    """Set up aiohttp's parser for the next response on this connection."""
     protocol.idle_since_s, protocol.awaits_head = 0.0, True
     if not has_body:
-        protocol.force_close()  # Some servers send a body all the same.
+        # Do not reuse the connection: some servers send a body even for HEAD.
+        protocol.force_close()
     protocol.set_response_params(
         skip_payload=not has_body,
         read_until_eof=True,

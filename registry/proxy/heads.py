@@ -27,19 +27,22 @@ _HOP_BY_HOP = frozenset(
 )
 _NOT_IN_REQUESTS = _HOP_BY_HOP | {b"host", b"upgrade" + SUFFIX}
 _NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().encode()}
-# Never dropped: without these, the receiver would read a body as the next message.
+# Headers that are never dropped, even if `Connection` names them. Without them, the
+# receiver would read a body as the next message.
 _FRAMING = frozenset((b"content-length", b"transfer-encoding"))
 _COOKIE_PATH = re.compile(rb"(?i)(.*;\s*path\s*=\s*)(/[^;]*)(.*)")
 _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
-# Strict clients, such as curl, refuse these cookies without `Secure`.
+# Matches the cookies that strict clients, such as curl, refuse without `Secure`.
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
-# A request with one of these headers gets cookies that keep `Secure`, but no second
-# cookie with the original path: some clients raise an error when two cookies share a
-# name.
+# Weaker signs that another server has forwarded a request. With one of these headers,
+# cookies keep `Secure`. Unlike the signs in ``_may_be_relayed``, they do not cause a
+# second cookie with the original path, as some clients raise an error when two cookies
+# share a name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
-# W3C Trace Context. Only a later version than 00 may have more fields.
+# The `traceparent` header of W3C Trace Context. Only versions after 00 may have extra
+# fields.
 _TRACEPARENT = re.compile(
     r"(?!ff|00.{53}-)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})"
     r"-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(-.*)?"
@@ -48,7 +51,7 @@ _URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
 
 
 class Request(Protocol):
-    """A request of aiohttp, or a plain one."""
+    """Either an aiohttp request, or a ``PlainRequest`` of the fast path."""
 
     @property
     def method(self) -> str: ...
@@ -122,14 +125,15 @@ def answer_head(
         dropped |= {b"location"}
         location = _through_proxy(location, request.host, target.prefix, instance)
         if target.has_port and instance.scheme == "https" and not is_forwarded(request):
-            # The instance builds the URL from our `Host` and its own scheme, but we
-            # speak http.
+            # The instance builds the URL from the caller's `Host` and its own scheme,
+            # https. But the proxy's port speaks http, so change the scheme.
             own = rf"^https(?=://{re.escape(request.host)}([/?#]|$))"
             location = re.sub(own, "http", location)
         head += _raw(f"Location: {location}\r\n")
     headers: Iterable[tuple[bytes, bytes]] = answer.raw_headers
     if rewrites_cookies and "Set-Cookie" in answer.headers:
-        # A cookie's path cannot hold the semicolon of a tag.
+        # Add no prefix that has a tag (`;tag=`), as a cookie's path cannot contain a
+        # semicolon.
         if target.prefix and ";" not in target.prefix:
             headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
         if instance.scheme == "https" and not _keeps_secure(request):
@@ -138,7 +142,10 @@ def answer_head(
 
 
 def request_lines(message: RawRequestMessage) -> bytes:
-    """Return the header lines of a request that needs no rule of ``request_head``."""
+    """Like ``request_head``, but only drop headers, for the fast path.
+
+    The result has no request line and no `Host`.
+    """
     dropped = _dropped(_NOT_IN_REQUESTS, message.headers.getall("Connection", ()))
     return _lines(message.raw_headers, dropped)
 
@@ -151,7 +158,10 @@ def response_lines(answer: RawResponseMessage) -> bytes:
 
 
 def codings(answer: RawResponseMessage) -> bytes:
-    """Return the transfer codings that stay on a body, each with a comma after it."""
+    """Return the transfer codings other than chunked, each followed by a comma.
+
+    The proxy does not decode these codings, so it must declare them to the caller.
+    """
     words = _raw(answer.headers.get("Transfer-Encoding", "")).lower().split(b",")
     undone = b"", b"chunked", b"identity"
     return b"".join([word + b", " for word in words if word.strip() not in undone])
@@ -160,13 +170,17 @@ def codings(answer: RawResponseMessage) -> bytes:
 def _with_cookie_prefix(
     headers: Iterable[tuple[bytes, bytes]], prefix: bytes, request: web.BaseRequest
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Add the prefix to each cookie's path, unless that already covers the service."""
+    """Add the service's path prefix to each cookie's `Path`, unless that is needless.
+
+    A path of `/`, or one that equals the prefix, already covers the whole service.
+    """
     for name, value in headers:
         found = name.lower() == b"set-cookie" and _COOKIE_PATH.match(value)
         if found and found[2].rstrip(b"/ \t") not in (b"", prefix):
             yield name, found[1] + prefix + found[2] + found[3]
-            # Also keep the original cookie if the instance may know its prefix, or a
-            # server in front of us may hide the prefix.
+            # Send the original cookie as well if its path may already be right: either
+            # it begins with the prefix, or a server in front of the proxy may hide the
+            # prefix from the client.
             if not (found[2].startswith(prefix + b"/") or _may_be_relayed(request)):
                 continue
         yield name, value
@@ -177,8 +191,9 @@ def _without_secure(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Remove `Secure` from cookies, so that the caller sends them to our http port.
 
-    A cookie that needs it is sent twice. A strict client keeps the original and refuses
-    the copy; any other client replaces the original with the copy.
+    A cookie that is invalid without `Secure` is sent twice: unchanged, and as a copy
+    without `Secure`. A strict client keeps the original and refuses the copy; any other
+    client replaces the original with the copy.
     """
     for name, value in headers:
         plain = _SECURE.sub(b"", value) if name.lower() == b"set-cookie" else value
@@ -191,7 +206,7 @@ def _may_be_relayed(request: web.BaseRequest) -> bool:
     """True if the request may have come through another server.
 
     nginx adds no forwarding header by default, so HTTP/1.0 and a browser's User-Agent
-    count, too.
+    also count as signs of that.
     """
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
     return is_browser or request.version < (1, 1) or is_forwarded(request)

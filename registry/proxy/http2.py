@@ -3,7 +3,7 @@
 import struct
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-# At most 126 bytes, as its length is sent in one byte.
+# The message may have at most 126 bytes, as its length is encoded in one byte.
 ADVICE = (
     "this port of `registry proxy` speaks only HTTP/1.1. For gRPC, add --tcp PORT=NAME,"
     " or use Envoy: see docs/guides/grpc.md"
@@ -23,7 +23,10 @@ GREETING = _frame(_SETTINGS) + _frame(_SETTINGS, _ACK)
 
 
 def refusal(received: bytes) -> bytes:
-    """Return the refusal of a connection's first call, or b"" until that arrives."""
+    """Return the frames that refuse a connection's first gRPC call.
+
+    Return b"" if ``received`` does not contain the start of that call yet.
+    """
     at, stream = len(PREFACE), 0
     while not stream and at + _FRAME.size <= len(received):
         first, _, number = _FRAME.unpack_from(received, at)

@@ -1,7 +1,8 @@
-"""Recognizes the requests and responses that can be passed on in one piece.
+"""Recognizes *plain* requests and responses, which can be forwarded in one piece.
 
-aiohttp's parsers read the headers, as for any other call. Programs repeat their
-headers, so the results are cached.
+A plain message has a known length, and needs no rewriting. Its headers are read by
+aiohttp's parsers, as for any other call. Programs send the same headers again and
+again, so the parsed headers are cached.
 """
 
 import re
@@ -21,7 +22,8 @@ _MAX_HEADER_BYTES, _MAX_CACHED = 4_096, 64
 _LINE = re.compile(
     rb"(GET|POST|PUT|PATCH|DELETE) (/[\w.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1\r\n"
 ).match
-# Messages with these headers need more than copying, so they are not plain.
+# Messages with these headers need more than copying, so the fast path does not take
+# them.
 _NOT_IN_REQUESTS = ("Expect", "Transfer-Encoding", "Upgrade")
 _NOT_IN_RESPONSES = ("Location", "Set-Cookie", "Transfer-Encoding", "Upgrade")
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)

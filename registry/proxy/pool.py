@@ -1,9 +1,10 @@
-"""Connections to instances.
+"""The proxy's pool of connections to instances.
 
-Some servers, such as uWSGI, close each connection after one response without saying so.
-A request that is sent just before that close is lost. So the pool stops reusing
-connections to such a server (a *closer*). Now and then it keeps one connection idle as
-a probe, and resumes reuse if that one stays open.
+Some servers, such as uWSGI, close each connection after one response without sending
+`Connection: close`. A request that is sent just before that close is lost. So the pool
+stops reusing connections to such a server (a *closer*). Now and then it keeps one
+connection to a closer idle, as a probe. If the probe stays open, the pool reuses
+connections to that server again.
 """
 
 import asyncio
@@ -33,8 +34,8 @@ from registry.support.private_apis.response_handler import (
     RepairedResponseHandler,
 )
 
-# Shorter than any usual server's idle timeout, so that a server never closes a
-# connection that we are about to reuse.
+# The idle timeout of pooled connections. It is shorter than any usual server's, so that
+# a server never closes a connection that the proxy is about to reuse.
 IDLE_S = 1.0
 PROBE_EVERY_S, PROBE_S = 5.0, 1.5
 _MAX_CACHED = 1_024
@@ -44,10 +45,10 @@ Keep = Callable[[str, Connection], None]
 
 
 class Waiting(Protocol):
-    """A call that reads its response itself: see ``short_calls``."""
+    """A fast-path call, which reads its response without aiohttp; see ``ShortCall``."""
 
     def received(self, protocol: InstanceProtocol, data: bytes) -> bool:
-        """Return False if aiohttp must parse these bytes."""
+        """Handle bytes of the response; return False if aiohttp must parse them."""
 
     def hand_over(self) -> None:
         """Let aiohttp read the response."""
@@ -58,10 +59,11 @@ class InstanceProtocol(RepairedResponseHandler):
 
     idle_since_s = 0.0
     awaits_head = False
-    # True if the instance closed after one response, and left the next request unread.
+    # True if the instance closed the connection after one response, without reading the
+    # next request.
     was_stale = False
     responses = 0
-    # In the form `https://HOST:PORT`.
+    # The instance's scheme and address, in the form `https://HOST:PORT`.
     origin = ""
     short: Waiting | None = None
 
@@ -76,7 +78,11 @@ class InstanceProtocol(RepairedResponseHandler):
             cast(Any, transport).set_write_buffer_limits(high=1, low=0)
 
     def release(self, connection: Connection) -> None:
-        """End a complete exchange: keep the connection, close it, or probe with it."""
+        """After a complete response, pool the connection, or close it.
+
+        A connection to a server that closes after each response may become a probe
+        instead; see the module's docstring.
+        """
         self.idle_since_s = now_s = time.monotonic()
         self.responses += 1
         if self.transport is None:
@@ -114,7 +120,8 @@ class InstanceProtocol(RepairedResponseHandler):
     def data_received(self, data: bytes) -> None:
         if self.short is not None and self.short.received(self, data):
             return
-        # Stray bytes would be mistaken for the next response.
+        # Close an idle connection that receives bytes, as they would be mistaken for
+        # the next response.
         if self.idle_since_s and data:
             self.close()
             return
@@ -139,19 +146,20 @@ class InstancePool:
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
-        # For each closer's origin, the time of its next probe.
+        # Maps the origin of each server that closes connections after one response to
+        # the time of its next probe.
         self._closers: dict[str, float] = {}
         self._connector = Connector(
             SystemResolver(),
             partial(InstanceProtocol, self._closers, self._keep),
-            # Loaded lazily: the system's CAs take 1 MB, and most proxies never need
-            # them.
+            # The TLS context is loaded lazily: the system's CAs take 1 MB, and most
+            # proxies never need them.
             lambda: tls or client_tls.system_https(),
             partial(ReadBudget().limit, reads_rest=True),
         )
         self._request_for = lru_cache(_MAX_CACHED)(self._new_request)
-        # The idle connections by origin, oldest first. The timer runs while there are
-        # any.
+        # The idle connections by origin, oldest first. ``_timer`` closes expired
+        # connections, and runs only while there are idle connections.
         self._idle: dict[str, deque[Connection]] = {}
         self._timer: asyncio.TimerHandle | None = None
         # The cache of ``place_of``. It is keyed by ``id``, as an instance is not
@@ -225,7 +233,7 @@ class InstancePool:
 
 
 def refuse_own_port(instance: Instance, sockname: tuple[Any, ...] | None) -> None:
-    """Raise ProxyError if the proxy would call itself without end."""
+    """Raise ProxyError if the instance is the proxy's own port, to avoid a loop."""
     if (instance.host, instance.port) == (sockname or ())[:2]:
         raise ProxyError(NOT_CONNECTED, "that is the proxy's own port")
 

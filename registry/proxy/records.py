@@ -1,4 +1,4 @@
-"""What happens to one call, for the metrics, the access log and the trace."""
+"""Records what happens to each call, for the metrics, the access log and the trace."""
 
 import asyncio
 import time
@@ -30,7 +30,7 @@ class CallLog(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Recorder:
-    """Where the records of calls go."""
+    """The destinations of call records: the metrics, the access log and tracing."""
 
     services: ServiceCounters
     log: CallLog | None = None
@@ -46,7 +46,11 @@ class Recorder:
 
 
 class CallRecord:
-    """One call. A ``with`` block spans it, and sees the error that ends it."""
+    """The record of one call.
+
+    Use it as a context manager around the call, so that it records the error that ends
+    the call.
+    """
 
     view: View | None = None
     status, error = 0, ""
@@ -62,7 +66,7 @@ class CallRecord:
         request: Request | None = None,
         path: str = "",
     ) -> None:
-        """``name`` and ``path`` are as the caller wrote them."""
+        """``name`` (the service) and ``path`` are as the caller sent them."""
         self._recorder = recorder
         self.protocol, self.name = protocol, name
         self.request, self._path = request, path
@@ -71,8 +75,9 @@ class CallRecord:
 
     def __enter__(self) -> Self:
         if self._recorder.tracing and isinstance(self.request, web.BaseRequest):
-            # The full path includes the service's name. Use it only if ``service``
-            # shows that name, which may otherwise hold a password.
+            # The full path includes the service name as the caller wrote it, which may
+            # be a login with a password. So use the full path only if ``service``
+            # considers the name safe to show.
             path = self.request.rel_url.raw_path if self.service else self.path
             self.span = self._recorder.tracing.begin(self.request, path)
         return self
@@ -85,7 +90,7 @@ class CallRecord:
         elif isinstance(error, asyncio.CancelledError | OSError | EOFError):
             if error.args == ("tag_lost",):
                 self.error = "tag_lost"
-            # That is how a WebSocket normally ends.
+            # A WebSocket normally ends with such an exception, so that is not an error.
             elif self.status != HTTPStatus.SWITCHING_PROTOCOLS:
                 self.error = self.error or CANCELLED
         elif error is not None:
@@ -103,14 +108,17 @@ class CallRecord:
 
     @property
     def service(self) -> str:
-        """The registered name, else the requested one unless it may hold a secret."""
+        """The service's registered name, or else the name that the caller requested.
+
+        It is empty if the requested name may contain a password.
+        """
         if self.view is not None:
             return self.view.name
         return "" if may_be_login(self.name) else self.name
 
     @property
     def path(self) -> str:
-        """The path without its query, shortened, and fit for UTF-8."""
+        """The path without its query, shortened, and safe to encode as UTF-8."""
         return safe_text(self._path.partition("?")[0].partition("#")[0], MAX_PATH_CHARS)
 
     def trace_headers(self, call: Call) -> Mapping[str, str] | None:
@@ -119,7 +127,10 @@ class CallRecord:
         return None if self.span is None else self.span.begin_try(call, resend_count)
 
     def responded(self, status: int) -> None:
-        """Count the call now, as its body may last for days. Status 0 means TCP."""
+        """Count the call in the metrics now, as its body may last for days.
+
+        Status 0 stands for a TCP connection.
+        """
         self.status = status
         self._count(f"{status // 100}xx" if status else "connected")
 

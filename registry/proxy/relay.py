@@ -35,12 +35,12 @@ from registry.proxy.records import CallRecord
 from registry.proxy.services import Services
 from registry.proxy.websockets import relay_websocket
 
-# A body up to this length is kept, so that it can be sent again.
+# A request body of up to this length is buffered, so that the request can be retried.
 MAX_KEPT_BYTES = 64 * 1024
 # The total time that one call may spend on connecting, over all its tries.
 CONNECT_S = 10.0
-# The next trial call waits for the current one. So a trial counts as passed once its
-# body has flowed for this long.
+# A trial call counts as passed once its response body has flowed for this long. It is
+# not judged at the body's end, because the next trial call has to wait for it.
 TRIAL_BODY_S = 0.5
 # A trial call counts as given up once its body has stalled for this long.
 TRIAL_STALL_S = 5.0
@@ -49,7 +49,7 @@ _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
 class Begun(Protocol):
-    """A call that ``short_calls`` has handed over."""
+    """A call that the fast path (``short_calls``) has begun, and handed over."""
 
     # The first try has begun, unless picking an instance has raised ``error``.
     attempts: Attempts
@@ -90,7 +90,7 @@ class HttpRelay:
     options: Options
     timeout_s: float
     rewrites_cookies: bool
-    # If True, each response is the last one of its connection.
+    # True during shutdown: each connection is then closed after its next response.
     is_stopping: bool = False
 
     def attempts(
@@ -111,7 +111,7 @@ class HttpRelay:
         )
 
     def limit_s(self, attempts: Attempts) -> float:
-        """Return how long the present try may wait for its response."""
+        """Return how long the current try may wait for its response."""
         return attempts.answer_s(self.timeout_s) or 0.0
 
     async def call(
@@ -148,7 +148,7 @@ class HttpRelay:
                 watch.cancel()
 
     async def _kept_body(self, request: web.BaseRequest) -> bytes | None:
-        """Return a short body; None if it must be streamed."""
+        """Read and return a short request body; return None if it must be streamed."""
         length = request.content_length
         if length is None or length > MAX_KEPT_BYTES:
             return None
@@ -224,8 +224,8 @@ class HttpRelay:
         attempts.expect_body(answer.headers)
         trial = None
         if is_upgraded or kind.startswith(EVENT_STREAM):
-            # Report it now: a stream may last for days, and its end at a deployment is
-            # not a failure.
+            # Report the call now: a stream may last for days, and if a deployment ends
+            # it, that is not a failure.
             attempts.report_now()
         elif call.is_trial:
             trial = asyncio.create_task(_judge_trial(attempts))
@@ -273,13 +273,18 @@ class HttpRelay:
         call.body_ended()
         await writer.write_eof()
         if exchange.upload and answer.code < HTTPStatus.MULTIPLE_CHOICES:
-            # The instance may have accepted the request before it has read all of it.
+            # Let the upload finish: the instance may have sent a success status before
+            # it has read the whole request.
             await asyncio.wait([exchange.upload], timeout=self.timeout_s)
         return _CLOSE if is_last else _KEEP
 
 
 async def _notice_hang_up(request: web.BaseRequest) -> None:
-    """Poll for a hang-up, as the caller's socket is not read while an upload stalls."""
+    """Poll for the caller's disconnect, and abort its connection then.
+
+    The event loop would not notice, as it does not read the caller's socket while an
+    upload stalls.
+    """
     while (transport := request.transport) is not None:
         if has_hung_up(transport):
             transport.abort()
@@ -321,7 +326,7 @@ async def connected[T](attempts: Attempts, connecting: Awaitable[T]) -> T:
 
 
 def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:
-    """Record a failed try, and begin the next. Raises ProxyError if there is none."""
+    """Record a failed try, and begin a retry. Raises ProxyError if none is allowed."""
     call, is_instances = attempts.call, error.code in (NOT_CONNECTED, RESET, TIMEOUT)
     outcome = error.code if is_instances else CANCELLED
     reported = CANCELLED if isinstance(error, StaleConnection) else outcome

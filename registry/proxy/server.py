@@ -63,7 +63,7 @@ class ProxySettings:
 async def serve(
     settings: ProxySettings, registry: AsyncRegistry, stop: asyncio.Event
 ) -> None:
-    """Serve until ``stop`` is set. Setting it again ends the calls in flight."""
+    """Serve until ``stop`` is set. Setting it again aborts the calls in flight."""
     loop = asyncio.get_running_loop()
     counters = ProxyCounters()
     services = Services(registry.calls, settings.offered)
@@ -122,7 +122,8 @@ async def serve(
             short = ShortCalls(
                 relay, recorder, number, by_host=settings.by_host, only=only
             )
-            # No short calls with tracing: a span needs the context of a task.
+            # Tracing turns off the fast path (``ShortCalls``), which runs without a
+            # task. A span needs a task's context.
             protocol = connections.http_protocol(
                 handler, None if settings.tracing else short
             )
@@ -150,7 +151,10 @@ async def _stop_listening(
     listener: socket.socket,
     protocol: Callable[[], asyncio.Protocol],
 ) -> None:
-    """Accept the connections in the kernel's backlog, which a close would reset."""
+    """Close a listening socket, but first accept the connections in its backlog.
+
+    Closing the socket would reset them.
+    """
     waiting: list[socket.socket] = []
     with suppress(OSError):
         while len(waiting) < 2 * BACKLOG:

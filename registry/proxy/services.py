@@ -16,15 +16,18 @@ from registry.support.backoff import jittered
 # How long the first call to a service waits for the registry.
 LOOKUP_S = 2.5
 LOAD_AGAIN_S = 1.0
-# The most services without instances that are watched. Callers can send arbitrary
-# names, and each new view restarts the stream of changes.
+# The maximum number of watched services that have no instances. The limit is needed
+# because callers can send arbitrary names, and each new view restarts the event stream.
 MAX_EMPTY_VIEWS = 20
 
 log = structlog.get_logger()
 
 
 class Services:
-    """Finds a called service's instances. Without ``offered``, all are offered."""
+    """Finds the instances of the services that callers request.
+
+    If ``offered`` is not empty, only these services may be called.
+    """
 
     def __init__(self, calls: Calls, offered: Sequence[str] = ()) -> None:
         self.calls = calls
@@ -37,7 +40,7 @@ class Services:
             self.follow(name)
 
     def follow(self, name: UrlName) -> None:
-        """Have ``load_offered`` load a service's instances, and watch them for good."""
+        """Queue a service for ``load_offered``, and keep it watched permanently."""
         self.missing[name] = "starting"
         self.calls.keep(name.name)
 
@@ -50,7 +53,7 @@ class Services:
         raise ProxyError("not_offered", detail)
 
     def found(self, name: UrlName, *, has_port: bool = False) -> View | None:
-        """Like ``view``, but None if the registry must be asked."""
+        """Like ``view``, but return None instead of asking the registry."""
         return self.calls.found(name if has_port else self._wanted(name))
 
     async def view(self, name: UrlName, *, has_port: bool = False) -> View:
@@ -79,7 +82,7 @@ class Services:
             raise ProxyError(code, f"{name.name}: {error.detail}") from None
 
     async def load_offered(self) -> None:
-        """Get the offered services' lists, so that no first call needs the registry."""
+        """Load the offered services' lists, so that first calls need no lookup."""
         if not self.missing:
             await self._check_registry()
         while self.missing:

@@ -4,12 +4,14 @@
           |                  |                     |
           '------------------'---------------------'--> hand_over --> ``relay``
 
-Only a first try that ends with a response for the caller is finished here. In all other
-cases the call is *handed over*: aiohttp parses the request again, and ``relay``
-continues the same try. So only ``relay`` handles errors, retries, timeouts and streams.
+A call on this path is a *short call*. It is finished here only if its first try gets a
+response that can go straight to the caller. In all other cases the call is *handed
+over*: aiohttp parses the request again, and ``relay`` continues the same try. So only
+``relay`` handles errors, retries, timeouts and streams.
 
-The writes of one turn of the loop are made together. A system call between two picks
-would empty the processor's caches, which costs a busy proxy a seventh of its CPU.
+All writes of one iteration of the event loop are batched. A system call between two
+picks would flush the processor's caches, which costs a busy proxy a seventh of its CPU
+time.
 """
 
 import asyncio
@@ -30,24 +32,25 @@ from registry.proxy.pool import InstanceProtocol
 from registry.proxy.records import CallRecord, Recorder
 from registry.proxy.relay import HttpRelay
 
-# A call that takes longer is handed over, or aiohttp could mistake its caller's
-# connection for an idle one.
+# A fast-path call that takes longer than this is handed over to ``relay``. Otherwise
+# aiohttp could mistake the caller's connection for an idle one, and close it.
 MAX_SHORT_S = 60.0
 
 
 class CallerConnection(Protocol):
     """A caller's connection."""
 
-    # The connection's short call, until it ends or aiohttp's handler takes it over.
+    # The connection's fast-path call, until the call ends or aiohttp's handler takes it
+    # over.
     short: ShortCall | None
     wire: asyncio.Transport
 
     def parse(self, data: bytes) -> None:
-        """Give bytes to aiohttp."""
+        """Pass bytes to aiohttp's request parser."""
 
 
 class ShortCalls:
-    """The short calls of one port. They share one timer."""
+    """The fast-path calls of one port. They share one timer."""
 
     def __init__(
         self,
@@ -61,7 +64,8 @@ class ShortCalls:
         self.relay, self.recorder = relay, recorder
         self._port, self._by_host, self._only = port, by_host, only
         self._loop = asyncio.get_running_loop()
-        # For each call that waits for its response, when to hand it over.
+        # Maps each call that waits for its response to the time at which it is handed
+        # over to ``relay``.
         self.waiting: dict[ShortCall, float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = math.inf
@@ -71,7 +75,7 @@ class ShortCalls:
     def begin(
         self, caller: CallerConnection, request: PlainRequest, data: bytes
     ) -> bool:
-        """Begin the call in ``data``. Return False if it cannot be a short call."""
+        """Begin the call in ``data``; return False if it cannot take the fast path."""
         relay, host = self.relay, request.headers.get("Host", "")
         try:
             target = plain_target(request.path, host, self._by_host, self._only)
@@ -129,7 +133,8 @@ class ShortCalls:
         instance = attempts.call.instance
         _, origin, host = pool.place_of(instance)
         if target.has_port:
-            if instance.port == self._port:  # It may be the proxy itself.
+            # The instance may be the proxy itself; ``relay`` checks that.
+            if instance.port == self._port:
                 return False
             host = request.headers.get("Host", host)
         line = f"{request.method} {target.path} HTTP/1.1\r\nHost: {host}\r\n"
@@ -163,11 +168,11 @@ class ShortCalls:
 
 
 class ShortCall:
-    """One call. After the hand-over, it is the ``relay.Begun`` of its request."""
+    """One fast-path call. If it is handed over, ``relay`` sees it as a ``Begun``."""
 
     # The error from picking an instance, if any.
     error: Exception | None = None
-    # None unless the request has been sent.
+    # The connection to the instance; None until the request has been sent.
     connection: Connection | None = None
     limit_s = 0.0
 
@@ -180,12 +185,16 @@ class ShortCall:
         attempts: Attempts,
     ) -> None:
         self._calls, self._caller = calls, caller
-        # The request's bytes; empty after the hand-over.
+        # The request's bytes; empty once the call has been handed over to ``relay``.
         self.data = data
         self.record, self.attempts = record, attempts
 
     def received(self, protocol: InstanceProtocol, data: bytes) -> bool:
-        """Finish the call with an instance's first bytes, or else hand it over."""
+        """Handle the first bytes of the response.
+
+        If they are a whole plain response, finish the call and return True. Otherwise
+        hand the call over to ``relay``, and return False.
+        """
         calls, attempts, wire = self._calls, self.attempts, self._caller.wire
         response = plain_response(data)
         if (

@@ -12,13 +12,13 @@ Attributes = dict[str, str | int]
 
 KNOWN_METHODS = "CONNECT,DELETE,GET,HEAD,OPTIONS,PATCH,POST,PUT,QUERY,TRACE"
 MAX_TEXT_CHARS = 1_024
-# Matches a query parameter. One without a value may be a token, so it is redacted
-# whole.
+# Matches a query parameter. A parameter without a value may itself be a token, so its
+# name is redacted.
 _PARAMETER = re.compile(r"([^&=]+=(?=[^&=]))?[^&]+")
 
 
 def of_method(method: str, known: list[str]) -> Attributes:
-    """Return the attributes of a method, which a call and its tries share."""
+    """Return the attributes for an HTTP method, for both server and client spans."""
     if method in known:
         return {"http.request.method": method}
     original = safe_text(method, 32)
@@ -51,7 +51,7 @@ def of_request(request: web.BaseRequest, path: str) -> Attributes:
 
 
 def of_try(call: Call, resend_count: int) -> Attributes:
-    """Return what a client span needs beyond the library's attributes."""
+    """Return the HTTP attributes that the library's span for a try lacks."""
     path, mark, query = call.path.partition("#")[0].partition("?")
     origin = f"{call.instance.scheme}://{call.instance.netloc}"
     return {
@@ -69,7 +69,7 @@ def _original(request: web.BaseRequest, name: str) -> str:
 
 
 def _redacted(query: str) -> str:
-    """Hide every value, as the proxy cannot know which ones are secret."""
+    """Redact all values in a query, as the proxy cannot know which are secret."""
     return _text(_PARAMETER.sub(r"\1REDACTED", query))
 
 

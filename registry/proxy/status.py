@@ -62,8 +62,8 @@ class ProxyStatus:
     def _why_not_ready(self) -> str:
         """Return why the proxy is not ready, or "".
 
-        Stale instance lists do not count, or an outage of the registry would take down
-        every pod.
+        Stale instance lists do not make the proxy unready. Otherwise an outage of the
+        registry would take down every pod.
         """
         if self.is_stopping:
             return "stopping\n"

@@ -1,8 +1,9 @@
-"""TCP ports that each lead to one service.
+"""Relays TCP connections, from ports that each lead to one service.
 
-Each connection is one call, which is reported as soon as it is made. It counts as load
-until it ends. Unless both sides close it cleanly, both get a reset, so that neither
-mistakes a broken stream for a complete one.
+Each connection is one call. Its outcome is reported as soon as the proxy has connected
+to an instance. For load balancing, it counts as in progress until it ends. Unless both
+sides close it cleanly, both get a reset, so that neither mistakes a broken stream for a
+complete one.
 """
 
 import asyncio
@@ -37,8 +38,8 @@ from registry.state.catalog.policies.policy import DEFAULT
 from registry.support.names.leader_tag import LEADER
 from registry.support.outbound.resolver import SystemResolver
 
-# How often to poll for an error on a socket that we no longer read, as after its
-# half-close.
+# How often to poll for an error on a socket that the proxy no longer reads, for example
+# after the peer has half-closed it.
 LOOK_EVERY_S = 15.0
 
 
@@ -64,8 +65,9 @@ class TcpRelay:
         self._options = options
         self._resolver = SystemResolver()
         self._tasks: set[asyncio.Task[None]] = set()
-        # The connections that depend on tags, by view. Each has its instance and the
-        # tags that the instance must keep.
+        # For each view, the connections that are closed if their instance loses a tag.
+        # Maps each connection's task to its instance and the tags that the instance
+        # must keep.
         self._tagged: dict[View, dict[asyncio.Task[Any], tuple[str, Tags]]] = {}
 
     def accept(
@@ -170,10 +172,10 @@ def _needed_tags(call: Call, asked: Tags) -> Tags:
 
 
 def _holders(view: View, tags: Tags) -> set[str]:
-    """Return the instances that count as having these tags, and so keep connections.
+    """Return the instances that may keep the connections that need these tags.
 
     A frozen primary cannot remove a tag that it has set itself. So an unhealthy
-    instance's tags count only while no healthy one has them.
+    instance's tags count only while no healthy instance has the same tags.
     """
     entries = () if view.is_closed else view.entries
     every = (one for entry in entries for one in (entry.instance, *entry.others))

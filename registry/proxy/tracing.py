@@ -1,7 +1,8 @@
 """`--trace`: a span for each HTTP call. Only that option imports this module.
 
-The call's span is the current one while the call runs, so the library adds a span for
-each try (``registry/client/calling/spans.py``). The SDK sends them from its own thread.
+While a call runs, its span is the current span. The client library therefore adds a
+child span for each try (``registry/client/calling/spans.py``). The OpenTelemetry SDK
+sends the spans from its own thread.
 """
 
 import logging
@@ -20,7 +21,7 @@ from registry.client.calling.calls import Call
 from registry.proxy.heads import trace_id_in
 from registry.proxy.span_attributes import KNOWN_METHODS, of_method, of_request, of_try
 
-# How long a stopping proxy waits for the collector.
+# How long the proxy waits at shutdown for the collector to take the last spans.
 FLUSH_S = 2.0
 _JSON_EXPORTER = "otlp_json_http"
 # These loggers would print every invalid trace header that a caller sends.
@@ -28,13 +29,15 @@ _NOISY_LOGGERS = ("opentelemetry.trace.span", "opentelemetry.baggage.propagation
 
 
 class Tracing:
-    """The SDK, set up by its standard variables."""
+    """The OpenTelemetry SDK, configured by its standard ``OTEL_`` variables."""
 
     def __init__(self, caller: str) -> None:
         """Set up the SDK. An invalid OTEL_ variable may raise any exception."""
         self.propagator = _propagator()
         self.methods = _words("OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS", KNOWN_METHODS)
-        # Queries and dashboards may rely on the released name, `try SERVICE`.
+        # A try's span keeps the name `try SERVICE` of earlier releases, as queries and
+        # dashboards may rely on it. Users can opt in to the name from the HTTP
+        # conventions.
         opted_in = _words("OTEL_SEMCONV_STABILITY_OPT_IN")
         self.renames_tries = "http" in opted_in or "http/dup" in opted_in
         resource = Resource.create({"registry.caller": caller} if caller else {})
@@ -71,7 +74,8 @@ class ProxySpan:
             if name in headers
         }
         self._callers_trace_id = trace_id_in(headers)
-        # The SDK would use the first of several headers.
+        # Drop a `traceparent` that is invalid or repeated. The SDK would otherwise use
+        # the first of several.
         if not self._callers_trace_id:
             carrier.pop("traceparent", None)
         self._method = of_method(request.method, tracing.methods)
@@ -86,7 +90,7 @@ class ProxySpan:
 
     @property
     def trace_id(self) -> str:
-        """Empty if the SDK is turned off."""
+        """The trace id, in hex; empty if the SDK is turned off."""
         number = self._span.get_span_context().trace_id
         return trace.format_trace_id(number) if number else ""
 
@@ -101,20 +105,21 @@ class ProxySpan:
                 call.span.update_name(f"{self._verb} {call.service}")
         headers: dict[str, str] = {}
         span = call.span or self._span
-        # An SDK that is turned off returns the caller's own span. Change no header
-        # then.
+        # If the SDK is turned off, it returns the caller's own (remote) span. In that
+        # case, leave the headers unchanged.
         if not span.get_span_context().is_remote:
             own = trace.set_span_in_context(span, context.Context())
             self._tracing.propagator.inject(headers, own)
         if "traceparent" in headers and self.trace_id != self._callers_trace_id:
-            # Drop the state of the caller's trace.
+            # The proxy has begun a new trace, so drop the caller's `tracestate`.
             headers.setdefault("tracestate", "")
         return headers
 
     def end(self, service: str, status: int, error: str) -> None:
         """End the span.
 
-        Pass only a registered ``service``: backends index span names.
+        ``service`` goes into the span's name, which tracing backends index. So pass
+        only a registered service's name, or "".
         """
         span = self._span
         context.detach(self._token)
@@ -131,7 +136,7 @@ class ProxySpan:
 
 
 def _propagator() -> CompositePropagator:
-    """Build the propagator. OpenTelemetry's own fails if one format is missing."""
+    """Build the propagator. OpenTelemetry's own would fail on a missing format."""
     installed = entry_points(group="opentelemetry_propagator")
     names = _words("OTEL_PROPAGATORS", "tracecontext,baggage")
     if missing := [one for one in names if one not in (*installed.names, "none")]:
@@ -149,7 +154,7 @@ def _words(variable: str, default: str = "") -> list[str]:
 
 
 def _exporters() -> list[SpanExporter]:
-    """Build the exporters. OTLP over HTTP is always sent as JSON, to the usual URL."""
+    """Build the exporters. OTLP over HTTP always uses JSON instead of protobuf."""
     installed = entry_points(group="opentelemetry_traces_exporter")
     protocol = os.environ.get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") or os.environ.get(
         "OTEL_EXPORTER_OTLP_PROTOCOL", ""

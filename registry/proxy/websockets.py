@@ -28,7 +28,10 @@ class _Unparsed:
 
 
 async def relay_websocket(request: web.BaseRequest, exchange: Exchange) -> None:
-    """Return when the instance closes. If the caller does, aiohttp cancels this."""
+    """Relay bytes in both directions until the instance closes its connection.
+
+    If the caller closes first, aiohttp cancels this coroutine.
+    """
     from_caller = _Unparsed(request.protocol).reader
     sending = asyncio.create_task(_copy(from_caller, exchange.writer))
     try:
