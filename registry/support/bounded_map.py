@@ -9,7 +9,7 @@ from typing import ClassVar
 
 
 class BoundedMap[K, V](OrderedDict[K, V]):
-    """Keeps the ``most`` entries that were ``put`` last, the oldest first."""
+    """A dict that keeps only the ``most`` newest entries, ordered oldest first."""
 
     # The number of entries that all maps in this process have evicted.
     evictions: ClassVar[int] = 0

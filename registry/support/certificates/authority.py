@@ -1,4 +1,4 @@
-"""Makes a certificate authority and its certificates, as the files of TLS secrets."""
+"""Creates a certificate authority and certificates, as the files of a TLS secret."""
 
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""An operator's folder: the authority, and a certificate for each replica.
+"""Manages a folder with a certificate authority and the replicas' certificates.
 
     ca.pem          the authorities that the cluster trusts; two during a change
     ca.key          the key of the authority that signs
@@ -39,7 +39,10 @@ _CHANGE = "change the authority: docs/operations/certificates.md#change-the-auth
 
 
 class Folder:
-    """Collects changes, which ``save`` writes. Methods raise ValueError or OSError."""
+    """A certificate folder. Changes stay in memory until ``save`` writes them.
+
+    The methods raise ValueError or OSError.
+    """
 
     def __init__(self, path: Path) -> None:
         """Read the certificates in the folder."""
@@ -48,7 +51,7 @@ class Folder:
         self.authorities = _certificates(self._read(CA_PEM))
         self.replicas: dict[str, x509.Certificate] = {}
         self.other_files: list[str] = []
-        # What the operator should know about the changes.
+        # Messages for the operator about the changes.
         self.notes: list[str] = []
         for file in sorted(set(path.glob("*.pem")) - {path / CA_PEM}):
             found = _certificates(self._read(file.name))
@@ -62,11 +65,15 @@ class Folder:
                 self.other_files.append(file.name)
 
     def create(self, hosts: Mapping[str, Sequence[str]], life: timedelta) -> None:
-        """Give each id a certificate for these hosts, plus the names it has already."""
+        """Give each replica id in ``hosts`` a certificate for that id's hosts.
+
+        A replica that already has a certificate keeps the names in it.
+        """
         self._require_free(list(hosts))
         names = {one: alternative_names(held) for one, held in self.replicas.items()}
         for node_id, own in hosts.items():
-            # Replicas compare the id exactly, even if it looks like an IP address.
+            # Always add the id as a DNS name, even if it looks like an IP address,
+            # because replicas compare it as an exact string.
             wanted = [x509.DNSName(node_id), *map(alternative_name, (*own, *LOOPBACK))]
             names[node_id] = list(dict.fromkeys(names.get(node_id, []) + wanted))
         for one, other in permutations(names, 2):
@@ -97,7 +104,10 @@ class Folder:
             self._sign(node_id, alternative_names(former), life)
 
     def add_authority(self) -> None:
-        """Create a new signing authority. The old one may be expired or keyless."""
+        """Create a new signing authority.
+
+        This works even if the old authority has expired, or its key is lost.
+        """
         self._require_authority()
         signer = self._owner_of_key()
         if signer and _has_signed(signer, signer) and len(self.authorities) > 1:
@@ -110,10 +120,14 @@ class Folder:
         self._make_authority()
 
     def remove_old_authority(self) -> None:
-        """Trust only the signing authority, once it has signed for all replicas."""
+        """Remove all authorities from ca.pem except the one that signs.
+
+        That authority must have signed the certificates of all replicas.
+        """
         signer = self._signer()
         if len(self.authorities) == 1 or not _has_signed(signer, signer):
-            return  # An intermediate authority needs the others.
+            # Nothing to remove. An intermediate authority needs the rest of its chain.
+            return
         self._require_replicas()
         if old := [n for n, c in self.replicas.items() if not _has_signed(signer, c)]:
             raise ValueError(
@@ -177,8 +191,8 @@ class Folder:
             )
 
     def _owner_of_key(self) -> x509.Certificate | None:
-        # If an authority was signed again, the file may also have its former
-        # certificate.
+        # If an authority's certificate was reissued, ca.pem may have two certificates
+        # for the same key. Take the one that expires last.
         owners = [a for a in self.authorities if _is_key_of(a, self._read(CA_KEY))]
         return max(owners, key=lambda one: one.not_valid_after_utc, default=None)
 
@@ -200,7 +214,8 @@ class Folder:
         return signer
 
     def _make_authority(self) -> None:
-        # Clients look an authority up by its name, so two must not share one.
+        # Clients look an authority up by its name, so each authority gets a unique
+        # name.
         made = new_authority(f"registry-ca {secrets.token_hex(4)}")
         self.authorities[:0] = _certificates(made[CERTIFICATE])
         bundle = b"".join(one.public_bytes(Encoding.PEM) for one in self.authorities)

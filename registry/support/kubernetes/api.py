@@ -12,10 +12,11 @@ import msgspec
 from registry.support.kubernetes.pod import Pod
 
 ANSWER_S = 10.0
-# A new pod's network, and a new role, may take a moment to work.
+# How long a failed request is retried. A new pod's network, and a new role, may take a
+# moment to work.
 RETRY_FOR_S = 30.0
 PAUSE_S = 1.0
-# A secret holds at most 1 MiB, so its response fits within this limit.
+# The size limit for a response. It is enough for a secret, which holds at most 1 MiB.
 MAX_ANSWER_BYTES = 4 * 1024 * 1024
 
 
@@ -29,7 +30,7 @@ class _Refusal(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """One group of the API, with the permissions of a pod."""
+    """A client for one Kubernetes API group, with the permissions of a pod."""
 
     pod: Pod
     group: str = "api/v1"

@@ -9,9 +9,10 @@ from typing import Self
 from registry.support.outbound import client_tls
 
 ACCOUNT_FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-# The Helm chart gives each replica a hash of its pod template. `GET /ready` echoes the
-# request's header if the header has that hash. It never reveals the hash, because the
-# hash covers settings with passwords.
+# The Helm chart gives each replica a hash of its pod template in this variable. If a
+# `GET /ready` request has the same hash in this header, the response echoes the header.
+# The replica never reveals the hash otherwise, because the hash covers settings with
+# passwords.
 REVISION_VARIABLE = "CHART_REVISION"
 REVISION_HEADER = "X-Registry-Revision"
 

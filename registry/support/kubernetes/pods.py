@@ -16,7 +16,7 @@ RUN_S = 60.0
 DELETE_S = 120.0
 PAUSE_S = 0.2
 MAX_OUTPUT_BYTES = 1024 * 1024
-# In this protocol, the first byte of each message names its stream.
+# The WebSocket subprotocol of `exec`. The first byte of each message names its stream.
 PROTOCOL = "v4.channel.k8s.io"
 STDOUT, STDERR, RESULT = 1, 2, 3
 
@@ -62,7 +62,8 @@ class Pods:
     async def _delete(self, name: str) -> None:
         async with self._session(f"delete the pod {name}", DELETE_S) as session:
             deleted = await _uid(session, "DELETE", name)
-            # A StatefulSet gives the name to a new pod at once.
+            # Compare the uid, because a StatefulSet gives the same name to a new pod at
+            # once.
             while deleted and await _uid(session, "GET", name) == deleted:
                 await asyncio.sleep(PAUSE_S)
 

@@ -1,4 +1,4 @@
-"""Reads and creates the secrets of a pod's namespace. It never changes one."""
+"""Reads and creates the secrets of a pod's namespace. It never updates a secret."""
 
 from collections.abc import Mapping
 from urllib.parse import quote
@@ -30,7 +30,7 @@ class Secrets:
         return None if found is None else found.data
 
     def create(self, name: str, files: Mapping[str, bytes]) -> Mapping[str, bytes]:
-        """Create a secret and return its files, or those of an existing secret."""
+        """Create a secret unless it exists; return the files that it holds."""
         secret = {
             "metadata": {"name": name, "labels": self._labels},
             "type": "kubernetes.io/tls" if "tls.crt" in files else "Opaque",

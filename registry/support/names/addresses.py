@@ -1,4 +1,4 @@
-"""Parses and normalizes addresses, so that all spellings of one compare equal."""
+"""Parses and normalizes addresses, so that equal addresses compare equal."""
 
 import ipaddress
 import re
@@ -6,15 +6,16 @@ from collections.abc import Mapping
 from enum import StrEnum
 from functools import lru_cache
 
-# The cache size for canonical IPv6 hosts. It is enough for all that are busy at one
-# time.
+# The cache size for canonical IPv6 hosts. It is enough for all hosts that are in
+# frequent use at one time.
 MAX_REMEMBERED = 4_096
-# Stands for the instance in the report of a call that found no instance. It is not a
-# valid id or address, so it affects no breaker, and replicas of every version accept
+# The placeholder for the instance in the report of a call that found no instance. It is
+# not a valid id or address, so it affects no breaker. Replicas of every version accept
 # it.
 NO_INSTANCE = "(none)"
 HTTPS_PORT = 443
-# Istio's sidecar passes on the connections of other machines from these addresses.
+# The source addresses from which Istio's sidecar forwards connections from other
+# machines.
 SIDECARS = ("127.0.0.6", "::6")
 
 _PORT_DIGITS = 5
@@ -37,10 +38,10 @@ class AppProtocol(StrEnum):
 
 
 def canonical_host(host: str) -> str:
-    """Return the one text that stands for all spellings of a host.
+    """Return the canonical form of a host, which is the same for all its spellings.
 
     Letter case is ignored, and the brackets of URLs are removed. An IPv6 address gets
-    its shortest form (RFC 5952), or that of the IPv4 address that is mapped into it. A
+    its shortest form (RFC 5952), and an IPv4-mapped address becomes the IPv4 address. A
     dot at the end of a name stays: it tells resolvers not to try their search domains.
 
     The text is stored by all replicas, so it must not depend on the machine or the
@@ -58,7 +59,8 @@ def _canonical_ipv6(host: str) -> str:
         address = ipaddress.IPv6Address(bare)
     except ValueError:
         return bare.lower()
-    # A zone (fe80::1%eth0) is the name of an interface, where letter case counts.
+    # Do not convert to lower case: a zone (fe80::1%eth0) is the case-sensitive name of
+    # an interface.
     return str(address.ipv4_mapped or address)
 
 
@@ -94,13 +96,17 @@ def split_host_port(text: str) -> tuple[str, int] | None:
     """
     _, is_url, rest = text.partition("://")
     host, _, port = (rest.partition("/")[0] if is_url else text).rpartition(":")
-    # Checked first, as int() also takes signs and spaces, and is slow on long text.
+    # Check the digits first, as int() also accepts signs and spaces, and is slow on
+    # long text.
     is_port = port.isascii() and port.isdigit() and len(port) <= _PORT_DIGITS
     return (host, int(port)) if host and is_port else None
 
 
 def scheme_at(port: int, metadata: Mapping[str, object], known_url: str) -> str:
-    """Return "http" or "https", by the metadata, else a known URL, else the port."""
+    """Return an instance's scheme, "http" or "https".
+
+    The metadata decides first, then the scheme of ``known_url``, and then the port.
+    """
     if metadata:
         for name in ("scheme", "protocol"):
             said = str(metadata.get(name, "")).strip().lower()

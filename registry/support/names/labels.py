@@ -1,4 +1,4 @@
-"""The labels of an instance: short texts by which callers choose it.
+"""The labels of an instance, such as its zone, by which callers can select it.
 
 A row of ``LABELS`` makes a label a field of registrations, a filter of lists and picks,
 a field of responses, a key in Consul's and Eureka's metadata, and an option and a
@@ -13,14 +13,15 @@ class Label(NamedTuple):
     """One label. Registrations have an attribute of this name, empty if not set."""
 
     name: str
-    # The help of its option in `registry register` and `registry run`.
+    # The help text of the label's option in `registry register` and `registry run`.
     about: str
-    # The names that other software uses for it. A query with such an option gets a
-    # suggestion.
+    # The names that other software uses for this label. If a query has one of them as a
+    # parameter, the registry suggests the label's name.
     other_words: tuple[str, ...] = ()
 
 
-# In a pick, ``zone`` is no filter: it names the caller's zone, which is preferred.
+# In a pick, ``zone`` is not a filter. It names the caller's zone, whose instances are
+# preferred.
 ZONE = Label(
     "zone",
     "The instance's zone; callers can prefer their own.",

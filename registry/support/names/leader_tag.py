@@ -9,5 +9,5 @@ def without_leader_tag(tags: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def is_leader_tag(tag: str) -> bool:
-    """True for the leader tag in any letter case, which Consul's API and DNS ignore."""
+    """True for the leader tag in any letter case, as Consul and DNS ignore case."""
     return tag.lower() == LEADER

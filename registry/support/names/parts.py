@@ -10,15 +10,18 @@ from registry.support.names.remote_names import remote_name
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A set of service names. As in permissions, ``shop`` includes ``shop@west``."""
+    """The set of service names that some patterns match.
 
-    # Sorted, and no prefix begins with another. The exact name `shop` is stored as the
-    # prefix `shop@`.
+    As in permissions, ``shop`` includes ``shop@west``.
+    """
+
+    # The prefixes of the matching names, sorted. No prefix begins with another. The
+    # exact name `shop` is stored as the prefix `shop@`.
     prefixes: tuple[str, ...]
 
     @classmethod
     def of(cls, patterns: Iterable[str]) -> Part:
-        """Return the part that these patterns match."""
+        """Return the set of the names that these patterns match."""
         given = (
             remote_name(p, "") if prefix_of(p) is None else p[:-1] for p in patterns
         )
@@ -29,7 +32,7 @@ class Part:
         return cls(tuple(kept))
 
     def has(self, name: str) -> bool:
-        """True if a pattern matches. Many patterns take hardly longer than one."""
+        """True if a pattern matches ``name``. This is a binary search."""
         name = remote_name(name, "")
         place = bisect_right(self.prefixes, name)
         return place > 0 and name.startswith(self.prefixes[place - 1])

@@ -4,8 +4,8 @@
     shop*    every name that begins with `shop`
     *        every name
 
-A star is special only at the end. The outcomes of log entries depend on these rules, so
-they must never change.
+A star is special only at the end. These rules must never change, because the result of
+applying a Raft log entry depends on them.
 """
 
 from collections.abc import Collection, Iterable
@@ -17,11 +17,12 @@ def prefix_of(pattern: str) -> str | None:
 
 
 def matches(patterns: Iterable[str], name: str) -> bool:
-    """True if a pattern matches the name.
+    """True if one of the patterns matches ``name``.
 
-    The name may be a pattern, too. Then every name that it covers must match.
+    ``name`` may itself be a pattern. The result is then True only if every name that it
+    covers matches.
     """
-    for one in patterns:  # A generator would take three times as long.
+    for one in patterns:  # ``any`` with a generator would take three times as long.
         if one in ("*", name) or (one[-1:] == "*" and name.startswith(one[:-1])):
             return True
     return False

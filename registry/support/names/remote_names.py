@@ -4,20 +4,20 @@
     web-1@west    the id of one of its instances
     @west         the sync that keeps these copies: the link
 
-No name or id that a client can register has the ``MARK``.
+A client cannot register a name or id that contains ``@`` (``MARK``).
 """
 
 from collections.abc import Container
 
 from registry.model import MARK, ServiceName
 
-# One label of DNS, in lower case as in Consul.
+# A datacenter's name is one DNS label, in lower case as in Consul.
 DATACENTER_PATTERN = r"[a-z0-9_-]{1,63}"
-# The name of a datacenter that has not been given one.
+# The default name of a datacenter.
 UNNAMED = "dc1"
 DATACENTER_RULE = "must have 1 to 63 lower-case letters, digits, - and _"
 MAX_SUFFIX_LENGTH = len(MARK) + 63
-# The ``kind`` in the reports of a link.
+# The value of ``kind`` that a link sends when it reports its status as a sync.
 LINK_KIND = "datacenter"
 # The regex for the optional `@datacenter` suffix of a name or an id.
 SUFFIX_PATTERN = rf"(?:{MARK}{DATACENTER_PATTERN})?"
@@ -36,7 +36,7 @@ def may_be_login(name: str) -> bool:
 
 
 def remote_name(name: str, datacenter: str) -> ServiceName:
-    """Return what a service of another datacenter is called here."""
+    """Return the local name for a service of another datacenter: ``shop@west``."""
     return ServiceName(f"{name}{MARK}{datacenter}")
 
 
@@ -51,14 +51,14 @@ def datacenter_of(name: str) -> str:
 
 
 def is_among(name: str, datacenters: Container[str]) -> bool:
-    """True if a service is our own, or belongs to one of these datacenters."""
+    """True if a service is local, or belongs to one of these datacenters."""
     if MARK not in name:
         return True
     return ALL_DATACENTERS in datacenters or datacenter_of(name) in datacenters
 
 
 def only_its_link(datacenter: str) -> str:
-    """Return why a write to a remote service or instance is refused."""
+    """Return the reason for refusing a write to another datacenter's service."""
     return (
         f"belongs to the datacenter {datacenter}, and only the link"
         f" {link_name(datacenter)} changes its copy here: send this request to the"

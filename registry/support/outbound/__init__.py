@@ -1,1 +1,1 @@
-"""What every request to another server needs: TLS, and a limit on the response."""
+"""Helpers for requests to other servers: TLS, DNS lookups, and limits on responses."""

@@ -1,7 +1,7 @@
-"""Creates all clients' TLS contexts, so that they verify alike on every Python.
+"""Creates client TLS contexts that verify the same way on every Python version.
 
-Python 3.13 changed two defaults. For both we take the more permissive choice, so a
-certificate that works with one Python works with all:
+Python 3.13 changed two defaults. For both we take the more permissive choice, so that a
+certificate that works with one Python version works with all:
 
 - Any trusted certificate may end a chain, not only a root. Go and curl do the same, and
   the `ca.crt` of many Kubernetes clusters is an intermediate.
@@ -21,8 +21,8 @@ from functools import lru_cache
 from pathlib import Path
 
 _VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-# An operator's command also offers this name in ALPN. No server chooses it, but an
-# overloaded replica sees it in the ClientHello, and serves that handshake first.
+# An extra ALPN protocol name, which operators' commands offer. No server selects it,
+# but an overloaded replica sees it in the ClientHello, and serves that handshake first.
 OPERATOR_ALPN = "registry-operator"
 
 

@@ -3,14 +3,15 @@
 import socket
 from contextlib import suppress
 
-# A watcher leaves a replica once that replica's host has been silent for this long.
+# A client closes an event stream once the replica's host has not answered keepalive
+# probes for this long.
 STREAM_DEAD_S = 10
 
 
 def keep_alive(own: socket.socket, dead_after_s: int) -> None:
     """Enable keepalive: probe after half of ``dead_after_s``, then every second."""
     half = dead_after_s // 2
-    # macOS calls the first option TCP_KEEPALIVE.
+    # macOS has TCP_KEEPALIVE in place of TCP_KEEPIDLE.
     options = {"KEEPIDLE": half, "KEEPALIVE": half, "KEEPINTVL": 1, "KEEPCNT": half}
     # A system may lack an option, and the connection may have ended already.
     for name, value in options.items():

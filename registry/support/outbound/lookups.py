@@ -9,7 +9,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
-# Limits the threads, so that a hanging resolver does not cost a new thread per try.
+# The maximum number of running threads; further jobs fail. Without it, a resolver that
+# hangs would cost a new thread for each try.
 MAX_THREADS = 256
 
 _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
@@ -32,9 +33,10 @@ def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
 class Lookups(ThreadPoolExecutor):
     """Runs each job in a daemon thread of its own. Only one thread may submit.
 
-    Python joins the threads of the standard pool when the process ends. After a fork
-    that skips Python's hooks, the child would wait forever for its parent's threads.
-    This class inherits from ThreadPoolExecutor only because asyncio demands it.
+    The standard pool does not work here, because Python joins its threads when the
+    process exits. After a fork that skips Python's hooks, the child would wait forever
+    for its parent's threads. This class inherits from ThreadPoolExecutor only because
+    asyncio demands it.
     """
 
     def __init__(self) -> None:
@@ -43,7 +45,7 @@ class Lookups(ThreadPoolExecutor):
         self._is_green = are_threads_green()
 
     def serve(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Become the default executor of this loop, which resolves its host names."""
+        """Become the loop's default executor, in which asyncio resolves host names."""
         loop.set_default_executor(self)
         _loops.add(loop)
 
@@ -52,7 +54,7 @@ class Lookups(ThreadPoolExecutor):
     ) -> Future[T]:
         """Start a job, which cannot be cancelled.
 
-        Raises OSError, like a failed lookup, if there is no thread for the job.
+        Raises OSError, like a failed lookup, if no more threads can be started.
         """
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()

@@ -1,8 +1,8 @@
 """Resolves host names with the system's resolver, in threads of our own.
 
 A lookup cannot be interrupted, and takes many seconds if no name server answers. The
-event loop's threads are too few for that: libuv runs two lookups at a time, and uvloop
-queues even a connection to an IP address behind them.
+event loop has too few threads for such slow lookups: libuv runs two lookups at a time,
+and uvloop queues even a connection to an IP address behind them.
 
 aiohttp prefers aiodns if that is installed. We avoid it, except for health checks:
 
@@ -11,8 +11,8 @@ aiohttp prefers aiodns if that is installed. We avoid it, except for health chec
 - Its threads cannot be paused for a fork.
 - It blocks the whole process if gevent patches threads after its import.
 
-``cluster/transport/addresses.py`` and the health checks must find the same host for a
-name as this module does.
+``cluster/transport/addresses.py`` and the health checks resolve names on their own.
+They must get the same addresses for a name as this module does.
 """
 
 import asyncio
@@ -42,10 +42,11 @@ Remote = tuple[Any, ...]
 
 
 class SystemResolver(AbstractResolver):
-    """A resolver for one event loop, which aiohttp's connectors accept, too.
+    """A resolver for one event loop. It also works as aiohttp's resolver.
 
     Invariant: callers share the running lookup of a name, even after the first caller
-    has given up. So a name that hangs takes one thread, however often it is called.
+    has given up. So a name whose lookup hangs takes one thread, however often it is
+    requested.
     """
 
     def __init__(self) -> None:
@@ -102,13 +103,15 @@ class SystemResolver(AbstractResolver):
         with suppress(ValueError):
             ipaddress.ip_address(host)
             return socket.getaddrinfo(*query)  # An IP address needs no name server.
-        # A blocking client's loop has such threads already, and pauses them for a fork.
-        # Under gevent ours would be greenlets, which uvloop never lets run.
+        # Use the loop's own lookup in two cases. A blocking client's loop already has
+        # ``Lookups`` threads, which it pauses before a fork. And under gevent, our
+        # threads would be greenlets, which uvloop never lets run.
         if has_lookups(loop := asyncio.get_running_loop()) or are_threads_green():
             return await loop.getaddrinfo(
                 host, 0, family=family, type=socket.SOCK_STREAM, flags=flags
             )
-        # Poll, because a lookup may outlive the loop, and so must not call it.
+        # Poll for a free slot. A lookup's thread cannot signal that it has ended,
+        # because the loop may be closed by then.
         while query not in self._running and len(self._running) >= MAX_LOOKUPS:
             await asyncio.sleep(RETRY_S)
         if (lookup := self._running.get(query)) is None:

@@ -1,1 +1,1 @@
-"""Reads what people write: files, numbers, durations and misspelt names."""
+"""Parses input that people write: files, numbers, durations and misspelt names."""

@@ -13,8 +13,9 @@ def check_of(
     interval_s: float | None,
     timeout_s: float | None,
 ) -> dict[str, object] | None:
-    """Return the field ``check``, to be sent beside ``health_endpoint``.
+    """Return a registration's field ``check``, or None if no setting needs it.
 
+    ``endpoint`` is not part of the result: the caller sends it as ``health_endpoint``.
     Raises ValueError, whose message puts ``prefix`` before the name of each setting.
     """
     if endpoint and kind not in (None, "http"):

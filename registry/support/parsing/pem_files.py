@@ -1,7 +1,8 @@
-"""Says why OpenSSL cannot read a file with certificates or a key.
+"""Explains why OpenSSL cannot read a file with certificates or a key.
 
-Its own messages name neither the cause nor the remedy. It also silently skips a
-certificate that follows a byte-order mark, so that a bundle loses its first authority.
+OpenSSL's own messages name neither the cause nor the remedy. OpenSSL also silently
+skips a certificate that follows a byte-order mark, so that a bundle loses its first
+authority.
 """
 
 import codecs
@@ -15,16 +16,17 @@ CERTIFICATE = "CERTIFICATE"
 KEY = "PRIVATE KEY"
 _HIDDEN = codecs.BOM_UTF8 + b"-----BEGIN"
 _BEGIN = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
-# A SEQUENCE of ASN.1, with which each certificate, key and PKCS #12 file begins.
+# The start of an ASN.1 SEQUENCE. Certificates, keys and PKCS #12 files in binary (DER)
+# form begin with it.
 _BINARY = b"\x30\x82"
 
 
 def require_pem(file: str | Path, kind: str, *, is_bundle: bool = False) -> None:
     """Raise ValueError with the cause if a file does not hold this kind of PEM block.
 
-    With ``is_bundle``, it is enough if OpenSSL finds one block, because a replica that
-    has started with such a bundle before must still start. Raises OSError if the file
-    cannot be read.
+    If ``is_bundle`` is True, a byte-order mark is tolerated as long as OpenSSL still
+    finds another block. A replica that has started with such a bundle before must still
+    start. Raises OSError if the file cannot be read.
     """
     with Path(file).open("rb") as source:
         content = read_at_most(source.read, MAX_FILE_BYTES)

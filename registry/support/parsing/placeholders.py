@@ -4,8 +4,9 @@ import re
 
 MAX_SEARCHED_CHARS = 1024
 
-# The variables of Kubernetes, shells, Helm, Windows and systemd, and the <name> of
-# examples. The bounds keep the search fast in a text with many unclosed variables.
+# Matches the variable syntax of Kubernetes, shells, Helm, Windows and systemd, and the
+# <name> of examples. The length limits keep the search fast in a text with many
+# unclosed variables.
 _PLACEHOLDER = re.compile(
     r"\$\(\w{1,80}\)|\$\{[^}]{0,80}\}|\{\{[^}]{0,80}\}\}"
     r"|^\$[A-Za-z_]\w{0,80}|^%\w{1,80}%|^%\w/|^<[\w .-]{1,80}>"

@@ -23,9 +23,10 @@ _UNITS_S = {
 }
 _SECONDS_OF = {word: each for each, words in _UNITS_S.items() for word in words}
 _NUMBER = r"[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?"
-# Several parts in a row, as in Go's 1m30s and Java's PT1M30S.
+# A duration may have several parts in a row, as in Go's 1m30s and Java's PT1M30S.
 _DURATION = re.compile(rf"(?:pt)?((?:{_NUMBER}\s*[a-z]+\s*)*{_NUMBER}\s*[a-z]*)")
-# As .NET's TimeSpan and Python's timedelta write it: 00:01:30, also with days.
+# A duration as .NET's TimeSpan and Python's timedelta write it: 00:01:30, optionally
+# with days.
 _CLOCK = re.compile(
     r"(?:([0-9]{1,4})\.)?([0-9]{1,4}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]{1,9})?)"
 )
@@ -51,9 +52,10 @@ def whole_number(value: object) -> int | None:
 
 def number(value: object) -> float | None:
     """Return a number, such as 1.5 and "1.5"; an int beyond 64 bits is infinite."""
-    # Not with isinstance, which would take a boolean for an integer.
+    # Do not use isinstance, which would accept a boolean as an integer.
     if type(value) is int or type(value) is float:
-        # Adding 0.0 turns -0.0, which is written differently, into 0.0.
+        # Adding 0.0 turns -0.0 into 0.0, so that zero is always serialized the same
+        # way.
         return value + 0.0 if abs(value) < 2**64 else math.inf
     if isinstance(value, str) and _DECIMAL.fullmatch(text := value.strip()):
         return float(text)

@@ -1,19 +1,22 @@
 """Finds the known name that a misspelt name stands for.
 
 Other languages and other software spell the same name differently: ``healthEndpoint``
-in Java, ``HealthEndpoint`` in .NET, ``health-endpoint`` in YAML. Such a name has only
-one meaning. A typing error may have several, so it only gets a suggestion.
+in Java, ``HealthEndpoint`` in .NET, ``health-endpoint`` in YAML. Such a variant has
+only one possible meaning, so it can be accepted. A typo may have several, so it only
+gets a suggestion.
 """
 
 import difflib
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-# Longer names get no suggestion: they are no typos, and comparing takes quadratic time.
+# Longer names get no suggestion: they are not typos, and comparing takes quadratic
+# time.
 MAX_COMPARED_CHARS = 64
 # The size of the cache of results, as clients repeat a wrong name again and again.
 REMEMBERED = 256
-# As difflib measures it, from 0 to 1. At 0.66 "owner" would suggest "zone".
+# The minimum similarity for a suggestion, as difflib measures it, from 0 to 1. At 0.66,
+# "owner" would suggest "zone".
 MIN_SIMILARITY = 0.7
 # How many unknown names of one object or query get a suggestion. Each search takes some
 # microseconds, and a request can hold thousands of names.

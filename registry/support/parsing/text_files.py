@@ -10,13 +10,13 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-# The error message suggests the first of these encodings that decodes all non-ASCII
-# bytes as letters.
+# Legacy encodings. The error message suggests the first of these that decodes all of
+# the file's non-ASCII bytes as letters.
 _OLD_ENCODINGS = {
     "cp1252": "Windows-1252, also called ANSI",
     "cp850": "the encoding of an old Windows console",
 }
-# Characters that people mistake for valid ones.
+# Characters that look like valid syntax but are not, each with its error message.
 _LOOKALIKES = {
     "\u201c\u201d\u201e\u00ab\u00bb\u2018\u2019\uff02": (
         'a typographic quote; type a plain "'
@@ -55,7 +55,8 @@ _JSON_MISTAKES = {
         (r"[A-Za-z_][\w-]*\s*:", 'a name without quotes ("), which a shell may remove'),
     )
 }
-# A string, a comment, or a comma in front of a closing bracket.
+# The next three patterns match a string, a comment, and a comma in front of a closing
+# bracket.
 _STRING = r'"(?:[^"\\\n]|\\.)*"'
 _COMMENT = re.compile(rf"({_STRING})|//[^\n]*|#[^\n]*|/\*(?:.*?\*/|.*)", re.DOTALL)
 _LAST_COMMA = re.compile(rf"({_STRING})|,(?=\s*[\]}}])")
@@ -69,7 +70,8 @@ def decode(content: bytes) -> str:
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
-        # Not "from error": its text holds the whole content.
+        # Do not chain the error: it holds the file's whole content, which may be
+        # secret.
         raise ValueError(_not_utf_8(content, error, encoding)) from None
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     if "\0" in text:
@@ -189,12 +191,15 @@ def _no_constant(name: str) -> object:
 
 
 def _blank(match: re.Match[str]) -> str:
-    """Keep a string; replace the rest by blanks, so that positions stay the same."""
+    """Return a matched string unchanged, and any other match as blanks.
+
+    The blanks keep the line and column numbers of errors correct.
+    """
     return match[1] or _NOT_BREAK.sub(" ", match[0])
 
 
 def _lookalike(text: str, position: int) -> str:
-    """Name the character at this place if it is a lookalike; otherwise return ''."""
+    """Describe the character at ``position`` if it is in _LOOKALIKES; else ''."""
     there = text[position : position + 1]
     return next((why for odd, why in _LOOKALIKES.items() if there and there in odd), "")
 

@@ -1,4 +1,4 @@
-"""Runs coroutines for a fraction of the cost of tasks.
+"""Runs coroutines as *jobs*, which cost a fraction of what asyncio tasks cost.
 
 All jobs that wait for the same future resume in a single callback. Each job implements
 the task methods that ``asyncio.timeout`` needs, and is set as the current task as
@@ -12,13 +12,13 @@ from typing import Any
 
 import msgspec
 
-# The time limit for one callback. Jobs that have not run by then run in the next turn
-# of the loop.
+# The time limit for one callback. Jobs that have not run by then run in the loop's next
+# iteration.
 MAX_RUN_S = 0.02
 
 
 class Job(msgspec.Struct, eq=False):
-    """A coroutine that handles its own errors."""
+    """A lightweight task. Its coroutine must handle its own errors."""
 
     # The coroutine's ``__await__`` iterator. ``next`` with a default detects its end
     # without a costly exception.
@@ -44,16 +44,16 @@ class Jobs:
     """The jobs of one event loop."""
 
     def __init__(self, now_s: Callable[[], float], after: Callable[[], None]) -> None:
-        """``after`` is called whenever some jobs have run."""
+        """``after`` is called after each batch of jobs has run."""
         self._loop = asyncio.get_running_loop()
         self._now_s = now_s
         self._after = after
-        # The jobs, by the future that they wait for. None means the next turn of the
-        # loop.
+        # The jobs, by the future that they wait for. The key None has the jobs that run
+        # in the loop's next iteration.
         self._waiting: dict[object, list[Job]] = {}
 
     def add(self, job: Job) -> None:
-        """Continue a job when its future is done, or else in the next turn."""
+        """Resume a job when its future is done, or soon if it awaits no future."""
         awaited = job.awaited
         if (others := self._waiting.get(awaited)) is not None:
             others.append(job)
@@ -92,7 +92,7 @@ class Jobs:
             if future is not None:
                 future._asyncio_future_blocking = False
             job.awaited = future
-            if future in waiting:  # nearly always
+            if future in waiting:  # The usual case, which saves a call of ``add``.
                 waiting[future].append(job)
             else:
                 self.add(job)

@@ -1,4 +1,4 @@
-"""Uses aiohttp's HTTP parsers in two ways that aiohttp does not offer."""
+"""Uses aiohttp's HTTP parsers to parse leniently, and to parse only headers."""
 
 import asyncio
 import re
@@ -31,7 +31,7 @@ class LenientParser:
     before parsing, which the proxy removes again. aiohttp's parser still decides alone
     on framing and ``Host``.
 
-    ``queue`` has the requests that wait for the handler.
+    ``queue`` is aiohttp's queue of the requests that wait for the handler.
     """
 
     def __init__(self, parser: Any, queue: Sized) -> None:
@@ -45,7 +45,7 @@ class LenientParser:
         self._before = b""
 
     def feed_data(self, data: bytes) -> tuple[list[Any], bool, bytes]:
-        """Return the new requests, whether a WebSocket begins, and its bytes."""
+        """Return the new requests, whether a WebSocket begins, and its first bytes."""
         messages: list[Any] = []
         at, data = len(self._before), self._before + data
         self._before = data[-_MAX_NAME_BYTES:]
@@ -57,8 +57,11 @@ class LenientParser:
             if is_upgraded:
                 return messages, True, tail + data[at:]
             if len(self._queue) + len(messages) >= MAX_MSG_QUEUE_SIZE - 2:
-                break  # The parser may have paused, so its position is unknown.
-            if self._body.is_eof():  # Otherwise the name is part of a body.
+                # aiohttp's queue is nearly full, so its parser may have paused. We then
+                # cannot tell where it is in the data, and must insert no suffix.
+                break
+            # Otherwise the match is inside a body, and not a header.
+            if self._body.is_eof():
                 if name[1] is None or name[0].lower() in self._seen:
                     self._feed(SUFFIX)
                 self._seen.add(name[0].lower())
@@ -76,13 +79,14 @@ class LenientParser:
 def parse_headers(parser_class: Any, top: bytes) -> Any:
     """Parse a block of headers. Return the message, or None if it is unusable.
 
-    It is usable if its connection stays open, and its headers end exactly at the end of
-    ``top``.
+    The message is usable if it does not ask to close the connection, and its headers
+    end exactly at the end of ``top``.
     """
     loop = asyncio.get_running_loop()
     parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)
     try:
-        # A lenient parser takes a bare line feed for the end of a line.
+        # Feed the last byte separately, to detect headers that end early: a lenient
+        # parser accepts a bare line feed as the end of a line.
         early, *_ = parser.feed_data(top + END_OF_HEADERS[:-1])
         messages = () if early else parser.feed_data(END_OF_HEADERS[-1:])[0]
     except HttpProcessingError:

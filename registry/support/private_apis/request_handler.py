@@ -1,4 +1,4 @@
-"""The state of aiohttp's server side of a connection, which aiohttp keeps private."""
+"""Exposes the private state of aiohttp's server-side connection handler."""
 
 import asyncio
 from operator import attrgetter
@@ -10,10 +10,11 @@ from registry.support.private_apis.parsers import LenientParser
 
 
 class RequestHandler(web.RequestHandler):
-    """The base of the replica's and the proxy's protocols."""
+    """The base class of the HTTP protocols of the replica and the proxy."""
 
     __slots__ = ()
-    # These four are read for each call, and ``attrgetter`` is faster than a method.
+    # These four properties are read for each request, and ``attrgetter`` is faster than
+    # a method.
     loop = cast(asyncio.AbstractEventLoop, property(attrgetter("_loop")))
     # The number of requests whose headers have arrived completely.
     request_count = cast(int, property(attrgetter("_request_count")))
@@ -72,5 +73,8 @@ class RequestHandler(web.RequestHandler):
 
 
 def target_as_sent(request: web.BaseRequest) -> str:
-    """Return a request's target. ``raw_path`` may lack the host of an absolute URL."""
+    """Return the target from the request line, exactly as it was sent.
+
+    aiohttp's ``raw_path`` may lack the host of an absolute URL.
+    """
     return request._message.path

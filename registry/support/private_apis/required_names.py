@@ -1,7 +1,7 @@
 """The private names of aiohttp that this folder uses.
 
-Without them, connections would not close cleanly. So a replica and the proxy refuse to
-start if one is missing.
+If an aiohttp release lacked one of them, connections would not close cleanly. So a
+replica and the proxy refuse to start if a name is missing.
 """
 
 from inspect import isfunction
@@ -10,7 +10,8 @@ import aiohttp
 from aiohttp import web
 from aiohttp.client_proto import ResponseHandler
 
-# The release in the lock file. The extra `server` allows only its minor release.
+# The aiohttp version in the lock file. The extra `server` allows only patch releases of
+# the same minor version.
 TESTED_VERSION = "3.14.5"
 NEEDED: dict[type, tuple[str, ...]] = {
     web.RequestHandler: (
@@ -39,7 +40,10 @@ NEEDED: dict[type, tuple[str, ...]] = {
 
 
 def check_aiohttp() -> None:
-    """Raise ValueError, which names a release that works, if a name is missing."""
+    """Raise ValueError if aiohttp lacks a private name that this folder uses.
+
+    The message names an aiohttp version that works.
+    """
     missing = [
         f"{owner.__name__}.{name}"
         for owner, names in NEEDED.items()

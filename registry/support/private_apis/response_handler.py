@@ -1,7 +1,7 @@
-"""aiohttp's client side of a connection, as the proxy needs it.
+"""aiohttp's client-side protocol and connector, adapted for the proxy.
 
-aiohttp and uvloop can lose the last bytes of a connection that closes, such as the
-refusal of an upload. The classes here keep them.
+aiohttp and uvloop can lose the last bytes that arrive before a connection closes, such
+as an error response to an upload. The classes here keep those bytes.
 """
 
 import asyncio
@@ -17,18 +17,19 @@ from registry.support.private_apis.tls import tls_protocol
 
 
 class RepairedResponseHandler(ResponseHandler):
-    """aiohttp's client protocol, fixed to end each body the way the server did."""
+    """aiohttp's client protocol, fixed to tell complete bodies from broken ones."""
 
     below_tls: asyncio.Transport | None = None
 
     def pause_reading(self) -> None:
-        # A paused parser would lose its unparsed bytes when TLS closes.
+        # Pause only the transport. aiohttp would also pause the parser, which would
+        # then lose its unparsed bytes when TLS closes.
         self._reading_paused = True
         if self.below_tls is None:
             self._pause_transport_reading()
         elif not self.below_tls.is_closing():
-            # Pause the TCP transport, not TLS. If the socket closed, paused TLS would
-            # drop the data that it has not decrypted.
+            # Pause the TCP transport, not the TLS layer. If the socket closed, a paused
+            # TLS layer would drop the data that it has not decrypted yet.
             self.below_tls.pause_reading()
 
     def resume_reading(self, resume_parser: bool = True) -> None:
@@ -38,12 +39,13 @@ class RepairedResponseHandler(ResponseHandler):
             super().resume_reading(resume_parser=False)
 
     def close(self) -> None:
-        self.resume_reading()  # TLS waits for the other side's close.
+        self.resume_reading()  # A TLS shutdown has to read the peer's close_notify.
         super().close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if exc is not None and not isinstance(exc, BrokenPipeError):
-            # The parser would treat a reset as the end of a body that has no length.
+            # Remove the parser. It would treat a reset as the normal end of a body that
+            # has no length.
             self._parser = None
         body = self._payload
         super().connection_lost(exc)
@@ -53,7 +55,10 @@ class RepairedResponseHandler(ResponseHandler):
 
 
 class Connector(aiohttp.TCPConnector):
-    """Only opens connections, because aiohttp's pool costs too much per call."""
+    """A connector that only opens connections. The proxy has its own pool.
+
+    aiohttp's pool costs too much CPU time per call.
+    """
 
     def __init__(
         self,
@@ -62,7 +67,7 @@ class Connector(aiohttp.TCPConnector):
         context: Callable[[], ssl.SSLContext],
         on_open: Callable[[asyncio.Transport], None],
     ) -> None:
-        """``on_open`` gets each TCP transport, once that has its final protocol."""
+        """``on_open`` is called with each TCP transport, after its protocol is set."""
         super().__init__(limit=0, resolver=resolver)
         self._parts = new_protocol, context, on_open
 
@@ -75,8 +80,8 @@ class Connector(aiohttp.TCPConnector):
             on_open(plain)
             return plain, protocol
         context = new_context()
-        # Connect first and add TLS afterwards, as `start_tls` does. A cancelled
-        # `connect` would not notify the protocol.
+        # Connect first and add TLS afterwards, as `start_tls` does. If `connect` made
+        # the TLS handshake and were cancelled, it would not notify the protocol.
         protocol.below_tls = plain = (await connect(asyncio.Protocol, **options))[0]
         handshake = loop.create_future()
         try:

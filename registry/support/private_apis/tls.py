@@ -1,4 +1,4 @@
-"""The event loop's own class for TLS, and two changes to how it behaves."""
+"""Finds the event loop's TLS protocol class, and makes two changes to its behaviour."""
 
 import asyncio
 import ctypes
@@ -10,7 +10,7 @@ from typing import Any, cast
 
 import uvloop
 
-# Calls its argument at once, or in a later turn of the loop.
+# A scheduler: it calls its argument at once, or in a later iteration of the event loop.
 InTurn = Callable[[Callable[[], None]], None]
 
 _madvise = ctypes.CDLL(None).madvise
@@ -20,7 +20,7 @@ _madvise.argtypes = ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int
 def tls_protocol(
     loop: asyncio.AbstractEventLoop,
 ) -> Callable[..., asyncio.BufferedProtocol]:
-    """Return the loop's class for TLS. uvloop has its own, but can use asyncio's."""
+    """Return the loop's TLS protocol class: uvloop's if it has one, else asyncio's."""
     if isinstance(loop, uvloop.Loop):
         return cast(type, getattr(uvloop.loop, "SSLProtocol", SSLProtocol))
     return SSLProtocol
@@ -28,11 +28,12 @@ def tls_protocol(
 
 @cache
 def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
-    """Extend a loop's class for TLS, so that broken connections close a few at a time.
+    """Subclass a TLS protocol, so that broken connections close a few at a time.
 
     All connections of a killed process end without ``close_notify``. The loop's own TLS
-    would close them in one turn, which can take long enough for followers to miss their
-    leader. The caller must set ``in_turn`` on each instance.
+    class would close them all in one iteration. That can block a leader for so long
+    that its followers miss its heartbeats. The caller must set ``in_turn``, the
+    scheduler for the closes, on each instance.
     """
 
     class Tls(tls_class):  # type: ignore[misc]
@@ -58,8 +59,9 @@ def release_pages(tls: asyncio.BufferedProtocol) -> None:
     """Give the whole pages of an empty read buffer back to the kernel.
 
     The event loop gives each TLS connection a buffer of 256 KiB, of which a request
-    uses only the first page. But malloc takes it from memory that earlier handshakes
-    have used and freed, so about 25 kB of it would be resident from the start.
+    uses only the first page. But malloc takes the buffer from memory that earlier
+    handshakes have used and freed, so about 25 kB of the buffer would be resident from
+    the start.
     """
     buffer = memoryview(tls.get_buffer(0))
     address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))

@@ -1,4 +1,4 @@
-"""The event loop of our own processes."""
+"""The event loop of the registry's own processes: uvloop, with two bugs fixed."""
 
 from typing import Any
 
@@ -10,9 +10,9 @@ class RepairedUvloop(uvloop.Loop):
 
     If the first write on a socket that was passed as ``sock`` fails, uvloop closes the
     descriptor, but the socket object keeps its number. The object later closes whatever
-    has that number by then: another connection, or a file of the log. A peer causes
-    this by a reset just before our Raft or TLS handshake. aiohttp passes its sockets in
-    this way, too.
+    has that number by then: another connection, or a file of the Raft log. A peer can
+    trigger this by resetting the connection just before our Raft or TLS handshake.
+    aiohttp also passes its sockets as ``sock``.
     """
 
     async def create_connection(self, *arguments: Any, **options: Any) -> Any:
@@ -23,9 +23,10 @@ class RepairedUvloop(uvloop.Loop):
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
     def default_exception_handler(self, context: dict[str, Any]) -> None:
-        """Log an error, unless TLS has only written to its own closed connection.
+        """Log an error, unless it is a harmless TLS write to a closed connection.
 
-        uvloop does that if a connection attempt is cancelled as its handshake ends.
+        uvloop makes such a write if a connection attempt is cancelled just as its
+        handshake ends.
         """
         is_tls = context.get("message") == "Fatal error on SSL protocol"
         closed = f"{context.get('transport')!r}; the handler is closed"

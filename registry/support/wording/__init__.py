@@ -1,1 +1,1 @@
-"""Puts things into words for people: times, lists, and hidden secrets."""
+"""Formats text for people: times, lists and advice, with secrets redacted."""

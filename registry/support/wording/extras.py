@@ -17,7 +17,7 @@ from registry.version import DISTRIBUTION
 
 
 def install_advice(extras: str) -> str:
-    """Say how to add extras to this environment. The text ends with the command."""
+    """Return advice on installing these extras. It ends with the command to run."""
     command = [sys.executable, "-m", "pip", "install"]
     if find_spec("pip") is None:  # uv makes environments without pip.
         command = ["uv", "pip", "install", "--python", sys.executable]
@@ -28,9 +28,13 @@ def install_advice(extras: str) -> str:
 
 
 def _local_source() -> list[str]:
-    """Return pip's arguments for the original folder or wheel, if it still exists."""
+    """Return pip's arguments for the folder or wheel that this was installed from.
+
+    The list is empty if that source is remote, or no longer exists.
+    """
     with suppress(PackageNotFoundError, ValueError, KeyError, OSError):
-        # PEP 610. A remote URL is never shown, because it may hold a token.
+        # pip records the source in this file (PEP 610). A remote URL is never shown,
+        # because it may hold a token.
         text = distribution(DISTRIBUTION).read_text("direct_url.json")
         origin = json.loads(text or "")
         url = urlsplit(origin["url"])

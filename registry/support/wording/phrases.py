@@ -5,10 +5,11 @@ import time
 from datetime import datetime
 
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
-# An age is shown in a unit once it has this many of them: "90 s", not "1 min".
+# An age is shown in a larger unit only once it is at least this many of that unit: "90
+# s", not "1 min".
 AGE_UNITS_FROM = 2
-# From this error rate on, the rate is shown in red, and nothing next to it is shown in
-# green.
+# An error rate of at least this much is shown in red, and nothing next to it is shown
+# in green.
 MANY_ERRORS = 0.05
 _STATES = {
     "breaker:disabled": "breaker forced closed",
@@ -35,13 +36,13 @@ def error_text(error: str) -> str:
 
 
 def sent_to_failover(service: str) -> str:
-    """Say which calls a policy's failover takes."""
+    """Return the sentence that explains which calls fail over to ``service``."""
     calls = "the ordinary calls of picks, the library and xDS"
     return f"its policy sends {calls} to {service}; lists and DNS do not follow it"
 
 
 def ago(at: object) -> str | None:
-    """Return the age of a time in RFC 3339; None if it is no such time."""
+    """Return how long ago an RFC 3339 time was; None if ``at`` is not such a time."""
     try:
         return age((time.time() - datetime.fromisoformat(str(at)).timestamp()) * 1000)
     except ValueError:
@@ -49,7 +50,7 @@ def ago(at: object) -> str | None:
 
 
 def latency_text(ms: float) -> str:
-    """Write a latency with two digits, as in "15 ms" or "1.8 s"."""
+    """Format a latency with two significant digits, as in "15 ms" or "1.8 s"."""
     ms = float(f"{ms:.2g}")
     return f"{ms:g} ms" if ms < 1000 else f"{ms / 1000:g} s"
 

@@ -19,16 +19,17 @@ _NAMES = (
 _SECRET_NAME = re.compile(rf"(?i:{_NAMES})\Z")
 # A word with an @, as in http://user:password@host.
 _WITH_LOGIN = re.compile(r"(?<![^\s\"'<>])[^\s\"'<>]*@[^\s\"'<>]*")
-# A host in front of a path, which may contain an @, too.
+# Matches a host followed by a path. An @ after that is in the path, and ends no login.
 _HOST_AND_PATH = re.compile(r"[^/@:]*(:\d{1,5})?/")
-# The beginning of an address, also if a slash is missing.
+# Matches the scheme at the beginning of an address, even if a slash is missing.
 _SCHEME = re.compile(r"(\b[A-Za-z][A-Za-z0-9+.-]*:/+)")
 # Matches a host followed by something that is not a port number. That may be a user
 # name with a truncated password.
 _NO_PORT = re.compile(r"([^/?#:\s\[\]]+:)(?!\d{1,5}(?:[/?#\s,;\"']|\Z))[^/?#\s,;]+")
 _SECRETS = re.compile(
-    # In order: client tokens and member keys, Authorization headers (longer than any
-    # ordinary word), assignments, JWTs, private keys.
+    # The alternatives, in order: client tokens and member keys; Authorization values
+    # (only if longer than any ordinary word); assignments such as password=…; JWTs;
+    # private keys.
     r"(?:(srt_|srk1:)[\w-]{8,}"
     r"|(\b(?i:Bearer|Basic) )[^\s\"',]{16,}"
     rf"|((?i:{_NAMES})=)[^\s&\"';,]+"
@@ -36,19 +37,21 @@ _SECRETS = re.compile(
     r"|(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)[^\"']+)"
 )
 _PATH = re.compile("/(?!/)")
-# A login ends in front of the path, unless the password has a character such as "/".
+# Matches the user and password of a URL. They normally end before the path, but a
+# password may itself contain a character such as "/".
 _URL_LOGIN = re.compile(
     r"\A(\s*(?:[A-Za-z][A-Za-z0-9+.-]*:)?/+)?+(?:[^/?#]*|[^/?#\[:]*:(?!\d+[/?#]).*)@",
     re.DOTALL,
 )
 _PARAMETER = re.compile(r"[?&;#][^?&;#=]*=[^&#]+")
-# A value can hold further parameters, as in a=1;key=2.
+# Matches each parameter name, including those nested in a value, as `key` in a=1;key=2.
 _PARAMETER_NAME = re.compile(r"[?&;#]([^?&;#=]*)=(?!\Z)")
-# In a URL, these short names mean secrets, too.
+# Short names that also indicate a secret, but only as the name of a URL parameter.
 _SECRET_PARAMETER = re.compile(
     r"(?:\A|[_.-])(?i:key|auth|authorization|pass|pw|sig|jwt)\Z|[a-z]Key\Z"
 )
-# Parameters with these names hold identifiers. Any other "key" may be a secret.
+# Parameter names that end in "key" but hold harmless identifiers, such as sortKey. Any
+# other "key" may be a secret.
 _NAMING_KEY = re.compile(
     r"(?i)(?:\A|\.)(?:board|bucket|build|business|cache|category|component|config"
     r"|correlation|country|dashboard|definition|entity|feature|field|filter|flag|foreign"
@@ -62,7 +65,8 @@ _NAMING_KEY = re.compile(
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # A quick test for signs of a secret. Most texts have none, and need no full search.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
-# Each vendor has its own headers for secrets, so a part of the name is enough.
+# Matches the names of headers that may hold secrets. Each vendor has its own such
+# headers, so a part of the name is enough for a match.
 _SECRET_HEADER = re.compile(
     "auth|bearer|cookie|cred|hmac|jwt|key|pass|pwd|secret|session|sig|token", re.I
 )
@@ -84,10 +88,11 @@ def redact(text: str) -> str:
 
 
 def redact_address(text: str) -> str:
-    """Return a text that was meant as an address, or a list of them, without secrets.
+    """Redact a text that should be an address or a list of them, even if malformed.
 
-    Passwords contain blanks, quotes and slashes, which end an address in other texts.
-    Here everything in front of the last @ of an address belongs to its login.
+    ``redact`` assumes that a blank, a quote or a slash ends a login, but passwords can
+    contain these characters. Here, everything in front of an address's last @ counts as
+    its login.
 
     >>> redact_address("https://me:hunter 2/'@host:443/logs")
     'https://(hidden)@host:443/logs'
@@ -145,7 +150,8 @@ def has_hidden(url: str) -> bool:
 def restored_url(sent: str, stored: str) -> str:
     """Return ``stored`` if ``sent`` is its redacted form, and otherwise ``sent``.
 
-    Only redacted texts are compared, so that a writer cannot test a guess.
+    This keeps the secret when a client reads a URL and writes it back. Only redacted
+    forms are compared, so that a client cannot use this to test a guess of the secret.
 
     >>> restored_url("/health?key=(hidden)", "/health?key=db")
     '/health?key=db'
@@ -160,7 +166,7 @@ def restored_url(sent: str, stored: str) -> str:
 
 
 def _without_any_key(parameter: re.Match[str]) -> str:
-    """Hide every kind of key, as a replica of 0.4.0 does."""
+    """Hide a parameter with any key-like name, as replicas of version 0.4.0 do."""
     name = parameter[0].partition("=")[0]
     is_key = _SECRET_PARAMETER.search(unquote(name[1:]))
     return f"{name}={HIDDEN}" if is_key else parameter[0]
@@ -212,7 +218,8 @@ def _without_login(word: re.Match[str]) -> str:
     first, *others = word[0].split("://")
     if others:
         return "://".join([first, *map(_hide_login, others)])
-    # Without a colon it is an e-mail address or the like.
+    # Without a colon before the @, the word is an e-mail address or similar, and has no
+    # password.
     return _hide_login(first) if ":" in first.rpartition("@")[0] else first
 
 

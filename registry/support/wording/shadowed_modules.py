@@ -1,7 +1,8 @@
 """Finds files of a program that Python loads instead of modules with the same name.
 
 A `json.py` beside a program hides Python's own json, also from the libraries that need
-it. They then fail with errors about missing names, which do not tell the cause.
+it. Those libraries then fail with errors about missing names, which do not reveal the
+cause.
 """
 
 import os

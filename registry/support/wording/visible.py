@@ -12,8 +12,8 @@ import json
 import re
 from collections.abc import Callable
 
-# The characters between which a zero-width joiner is legitimate: neither Latin nor
-# invisible.
+# The characters between which a zero-width joiner is legitimate. They are neither Latin
+# letters nor invisible.
 _JOINED = "[\u0600-\u1fff\u2100-\u2bff\ua000-\ud7ff\ufb50-\ufe0f\U00010000-\U0001ffff]"
 _USEFUL = f"(?<={_JOINED})[\u200c\u200d](?={_JOINED})"
 _HIDDEN = (
@@ -21,7 +21,7 @@ _HIDDEN = (
     "\u200e\u200f\u061c\u202a-\u202e\u2066-\u2069"  # Reading direction.
     "\u2028\u2029"  # Line breaks.
     "\xad\u034f\u180e\u200b-\u200d\u2060-\u2065\u206a-\u206f\ufeff\ufff9-\ufffb"
-    "\u115f\u1160\u3164\uffa0"  # Letters without a shape.
+    "\u115f\u1160\u3164\uffa0"  # Letters that are displayed as blanks.
     "\U000e0000-\U000e007f"
     "\ud800-\udfff]"  # Lone surrogates, which cannot be encoded.
 )
@@ -33,7 +33,7 @@ def _escape(hidden: str) -> str:
 
 
 def visible(text: str, escape: Callable[[str], str] = _escape) -> str:
-    """Return the text in one line, with escapes for what cannot be seen."""
+    """Return the text as one line, with its invisible characters escaped."""
     if text.isascii() and text.isprintable():
         return text
     return _PATTERN.sub(lambda found: found[1] or escape(found[0]), text)
