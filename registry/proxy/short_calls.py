@@ -9,6 +9,15 @@ response that can go straight to the caller. In all other cases the call is *han
 over*: aiohttp parses the request again, and ``relay`` continues the same try. So only
 ``relay`` handles errors, retries, timeouts and streams.
 
+A call is short only if all of this holds:
+
+- The request and the response are plain (see `plain.py`), and each arrives with its
+  whole body in one read. The policy does not retry the response's status.
+- The service is named without a tag, and the proxy already has its list.
+- The proxy has an idle connection to the picked instance, and does not trace.
+
+After a request that is not plain, all calls on its connection go through ``relay``.
+
 All writes of one iteration of the event loop are batched. A system call between two
 picks would flush the processor's caches, which costs a busy proxy a seventh of its CPU
 time.
