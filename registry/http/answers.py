@@ -23,9 +23,10 @@ AGE_HEADER = "X-Registry-Age-Ms"
 STALE_HEADER = "X-Registry-Stale"
 # The route label in the metrics for requests to unknown paths.
 UNMATCHED = "unmatched"
-# A larger body is sent in pieces, to avoid copying them into one buffer.
+# A body above this size is sent in pieces, to avoid copying them into one buffer.
 JOINED_BYTES = 256 * 1024
-# A stream keeps old data in memory, so a client that reads too slowly is disconnected.
+# A streamed response keeps old data in memory. So a client is disconnected if it takes
+# longer than this to read the response.
 MAX_STREAM_S = 600.0
 _ENCODING = re.compile(r'-(?:gzip|br)"$')
 
@@ -39,32 +40,33 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     """Lets the fast path repeat a response without the handler and the guard.
 
     The response must depend only on the request target, the client's token and the
-    headers in ``Mount.varying``. The fast path calls ``render`` once per version,
-    however long that version lasts. Parts that change with time alone need ``body_at``
-    or ``contact``.
+    headers in ``Mount.varying``. The fast path calls ``render`` again only when
+    ``version`` changes, however long that takes. So parts of the response that change
+    with the time alone must come from ``body_at`` or ``contact``.
     """
 
     # Reads with equal keys have the same response.
     key: Hashable
-    # Returns a value that changes whenever the response does, or None if every response
-    # differs.
+    # Returns a value that changes whenever the response does. It returns None if the
+    # response cannot be reused at all.
     version: Callable[[], Hashable]
     # Returns the current 200 response, or None if the handler must run.
     render: Callable[[], Reply | None]
     # Returns this version's body for a given second of the wall clock, or None if the
     # handler must run.
     body_at: Callable[[int], bytes | None] | None = None
-    # Returns the headers that describe the contact with the leader. They must be
-    # adjacent in the response, and the same for all sources that share this function.
+    # Returns the headers that say when this replica last heard from the leader. These
+    # headers must be adjacent in the response, and the same for all sources that share
+    # this function.
     contact: Callable[[], Headers] | None = None
     # Returns the read barrier that a repeated read must pass before its version is
-    # checked. If the handler must run after all, it finds the future in
+    # checked. If the handler then has to run anyway, it finds the barrier's future in
     # ``request[AWAITED]``.
     barrier: Barrier | None = None
 
 
 class Reply(msgspec.Struct, gc=False):
-    """A response that costs far less than aiohttp's response."""
+    """A lightweight response, which is much cheaper to build than aiohttp's."""
 
     status: int = 200
     headers: Headers = ()
@@ -86,10 +88,10 @@ class Reply(msgspec.Struct, gc=False):
 
 
 class Stream(msgspec.Struct, frozen=True):
-    """A 200 whose body is too large for memory, and is generated as the client reads.
+    """A 200 response whose large body is generated while the client reads it.
 
-    ``pieces`` may never be started, so it must acquire no resources before its first
-    step.
+    The generator ``pieces`` may never be started, so it must acquire no resources
+    before its first step.
     """
 
     headers: Headers
@@ -100,11 +102,15 @@ class Stream(msgspec.Struct, frozen=True):
         nullcontext
     )
     status: int = 200
-    # Raises a RegistryError if the client may not have the next piece.
+    # Called before each piece is sent. Raises a RegistryError if the client may no
+    # longer read the response.
     check: Callable[[], None] = lambda: None
 
     async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
-        """Write all pieces. After a ConnectionError, abort the connection."""
+        """Write all pieces.
+
+        On ConnectionError, the caller must abort the connection.
+        """
         limit = asyncio.timeout(MAX_STREAM_S)
 
         def cut_off() -> None:
@@ -142,7 +148,7 @@ class _StreamPayload(Payload):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """A handler's result that means: call me again after a change or a timeout.
+    """A handler's result that asks to be called again after a change or a timeout.
 
     After the timeout, the request has ``HAS_WAITED`` and the handler must respond.
     """
@@ -195,7 +201,8 @@ def struct_response(
     answer: msgspec.Struct, headers: dict[str, str] | None = None
 ) -> web.Response:
     """Return a 200 with a wire type as its body."""
-    # msgspec's encoder would spell a large float in metadata unlike the lists do.
+    # Use orjson, as the instance lists do. msgspec formats large floats in metadata
+    # differently.
     return json_response(orjson.dumps(msgspec.to_builtins(answer)), headers)
 
 
@@ -207,12 +214,12 @@ def fast_struct_response(
 
 
 def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:
-    """Return a 200 with a JSON body in pieces. A large one is not joined."""
+    """Return a 200 with a JSON body given in pieces. A large body is not joined."""
     return Reply(200, (*headers.items(), JSON_TYPE), body_of(pieces)).response()
 
 
 class PiecesPayload(Payload):
-    """A large JSON body that is sent from its pieces. Many responses share them."""
+    """A large JSON body that is sent in pieces, which many responses can share."""
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         super().__init__(pieces, content_type="application/json")
@@ -227,10 +234,11 @@ class PiecesPayload(Payload):
         return b"".join(self.pieces).decode(encoding, errors)
 
     async def write(self, writer: AbstractStreamWriter) -> None:
-        """Hand over all pieces without a copy, and wait only at the end.
+        """Write all pieces without copying them, and drain only after the last.
 
-        With a wait after each piece the number of unsent bytes would rise and fall. By
-        that number the connection judges whether its client still reads.
+        The connection detects a stuck client by checking whether the number of unsent
+        bytes falls. Draining after each piece would make that number rise and fall, and
+        mislead the check.
         """
         stream = cast(StreamWriter, writer)
         *pieces, last = self.pieces

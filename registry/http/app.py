@@ -27,8 +27,9 @@ from registry.support.names.member_list import MEMBERS_HEADER
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
-# Consul's clients expect 500 for some of their own mistakes. The metrics count those
-# under this status, so that 5xx always means that the registry has failed.
+# Consul's clients expect status 500 for some of their own mistakes. This key holds the
+# status that the metrics count instead, so that 5xx there always means that the
+# registry has failed.
 COUNTED_STATUS = web.RequestKey("counted_status", int)
 
 
@@ -81,8 +82,8 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
 def claim_connection(context: ServerContext, request: Request) -> str:
     """Return the user of a request, and count its connection for that user.
 
-    Where tokens are used, a request without one does not reveal who owns the
-    connection.
+    If tokens are on, a request without a token does not identify its user, so it does
+    not change who the connection is counted for.
     """
     user = user_of(request)
     if context.gate.is_open or judged_grant(request) is not None:
@@ -93,8 +94,8 @@ def claim_connection(context: ServerContext, request: Request) -> str:
 async def _answer(route: Route, request: web.Request) -> Any:
     """Call the handler.
 
-    aiohttp lets only a coroutine function return our own response types, which
-    ``guarded`` converts.
+    Only a coroutine function may return our own response types to aiohttp, hence this
+    wrapper. The middleware ``guarded`` converts them.
     """
     return await route.handler(request)
 
@@ -123,7 +124,8 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
         response = completed(context, request, response)
         tag = request.headers.get(MEMBERS_HEADER)
         if text := tag and member_list.news_for(tag):
-            # Without a token, a client gets only the cluster's id, to test an address.
+            # A client without a token gets only the cluster's id. That is enough to
+            # check which cluster an address belongs to.
             is_known = context.gate.is_open or judged_grant(request) is not None
             response.headers[MEMBERS_HEADER] = text if is_known else text.split()[0]
         method, path = request.method, route_template(request)
@@ -179,10 +181,10 @@ def _waits_for_changes(request: web.Request, response: web.StreamResponse) -> bo
 def refusing_as_problems(
     handle: RequestHandling, middleware: Middleware, mounts: Mounts
 ) -> RequestHandling:
-    """Pass errors that aiohttp raises before any middleware through ours.
+    """Send errors that aiohttp raises before any middleware through our middleware.
 
-    aiohttp raises one for an unknown ``Expect`` header. The owner's ``before_routing``
-    runs here, too.
+    aiohttp raises such an error for an unknown ``Expect`` header. This wrapper also
+    calls ``before_routing`` of the mount that owns the request.
     """
 
     async def run(request: web.BaseRequest) -> web.StreamResponse:

@@ -22,7 +22,8 @@ from registry.routing.callers.naming import Client
 from registry.support.names.addresses import is_loopback
 
 CALLER_HEADER = "X-Registry-Caller"
-# The user agents of programs that look at services, but do not depend on them.
+# The user agents of observers: programs such as monitoring tools, which look up
+# services but do not depend on them.
 _OBSERVER = re.compile(
     r"registry-(?:cli|import|sync)\b|service-registry-health-check|prometheus|vmagent"
     r"|vm_promscrape|grafana|alloy/|otelcol|telegraf|datadog|zabbix|check_http"
@@ -32,7 +33,10 @@ _OBSERVER = re.compile(
 
 
 def said_in(headers: Mapping[str, str]) -> str | None:
-    """Return the name that a client gives itself, or "". None for a mere observer."""
+    """Return the name that a client gives itself, or "" if it gives none.
+
+    Returns None if the client is an observer, such as a monitoring tool or the console.
+    """
     if said := headers.get(CALLER_HEADER):
         return said_name(said)
     is_observer = PAGE_HEADER in headers or _OBSERVER(headers.get("User-Agent", ""))
@@ -40,10 +44,11 @@ def said_in(headers: Mapping[str, str]) -> str | None:
 
 
 def origin_in(headers: Mapping[str, str]) -> str | None:
-    """Return the address of a client behind a proxy; None if it shares the proxy's.
+    """Return the address of a client behind a proxy.
 
-    Return "" if the proxy names no address. Using the proxy's address instead would
-    attribute the request to a service on the proxy's machine.
+    Return None if the client is on the proxy's machine, so that the proxy's address
+    applies. Return "" if the proxy names no address: using the proxy's address would
+    then wrongly attribute the request to a service on the proxy's machine.
     """
     named = named_address(headers)
     return None if named and is_loopback(named) else named
@@ -91,10 +96,10 @@ def sender_of(request: Request, now_s: float) -> Sender:
 def note(
     lookups: Lookups, request: Request, way: str, services: Services, name: str = ""
 ) -> None:
-    """Record the lookup of a permitted request.
+    """Record which services an authorized request looks up.
 
-    ``CachedAnswers`` and ``Watchers`` record it again when they repeat it. ``name`` is
-    the name that the caller gives itself in the body.
+    ``CachedAnswers`` and ``Watchers`` record the lookup again when they repeat the
+    response. ``name`` is the name that the caller gives itself in the body.
     """
     if (client := client_of(request)) is None:
         return

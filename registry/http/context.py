@@ -29,10 +29,10 @@ from registry.replication.context import ReplicaContext
 from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
-# How long a read of keys waits once the leader has been silent for a whole request
-# deadline. `consul lock` kills its child only after four failed reads. If each read
-# took the full deadline, the session could expire first. With no wait at all, Patroni
-# would retry in a tight loop.
+# The shorter deadline of a read of keys, once the leader has been silent for longer
+# than the normal request deadline. `consul lock` kills its child only after four failed
+# reads. If each read took the normal deadline, the session could expire first. With no
+# wait at all, Patroni would retry in a tight loop.
 PARTITIONED_WAIT_S = 1.0
 
 
@@ -54,8 +54,8 @@ class ServerContext(ReplicaContext):
     # How long the fast path waits for a body. Many clients send it separately from the
     # headers.
     body_follows_s: float = 0.1
-    # Longer than proxies keep idle connections (usually 60 s), so that the proxy is the
-    # side that closes.
+    # The idle timeout of a connection. It is longer than that of proxies (usually 60
+    # s), so that the proxy is the side that closes.
     keep_alive_s: float = 75.0
     shares: Mapping[Priority, Share] = field(default_factory=lambda: SHARES)
 
@@ -96,7 +96,7 @@ class ServerContext(ReplicaContext):
 
     @cached_property
     def large_bodies(self) -> LargeBodies:
-        """The large bodies that are being read, or wait for the log."""
+        """Tracks the large request bodies that are being read, or wait for the log."""
         return LargeBodies()
 
     @cached_property
@@ -125,7 +125,7 @@ class ServerContext(ReplicaContext):
         token: str | None,
         renewed: Mapping[str, str] | None,
     ) -> None:
-        """Count a refusal if its token was valid once.
+        """Count a request that was refused because its token is no longer valid.
 
         ``renewed`` holds the path parameters if the request may be a heartbeat.
         """
@@ -136,7 +136,7 @@ class ServerContext(ReplicaContext):
                 self.refusals.tokens.note_heartbeat(former, renewed, at_ms)
 
     def deadline_s(self) -> float:
-        """Return when work that begins now must end. A body has its own time limit."""
+        """Return the deadline for work that begins now, other than reading a body."""
         return self.clock.now_s() + self.config.request_deadline_seconds
 
     def keys_deadline_s(self) -> float:

@@ -10,8 +10,8 @@ from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200
 
-# What a counted item is used for, such as a watched service, or else its client's
-# address.
+# What one counted item, such as a connection, is used for: for example a watched
+# service. If that is unknown, the address of its client.
 Filler = tuple[FillerKind, str]
 
 

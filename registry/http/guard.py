@@ -4,7 +4,7 @@
                                       \\-> 401, 403
 
 If the service is in the body, the handler checks the permission (``permit``), because
-only it can parse the body.
+only the handler can parse the body.
 """
 
 from dataclasses import replace
@@ -89,7 +89,8 @@ class Guard:
                 is_logged = False
             elif grant is not None:
                 client = grant.name
-                if WAS_HELD not in request:  # Else it was counted before its wait.
+                # A woken query was counted before it waited.
+                if WAS_HELD not in request:
                     self._check_rate(grant)
             again = partial(self._judge_again, rule, why, caller, token)
             await self._judge(request, rule, Judged(grant, gate, tokens, again))
@@ -153,18 +154,21 @@ class Guard:
         caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
-        """Like ``Gate.admit_optional``, with checks for web pages and held queries."""
+        """Like ``Gate.admit_optional``, but also check web pages and woken queries."""
         gate = self._context.gate
         grant = gate.admit_optional(caller, token, permission)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:
-                # The client of a held query would mistake "not found" for a change.
+                # The client lost its permission during a blocking query. Raise an
+                # error, because it would take "not found" to mean that the key was
+                # deleted.
                 gate.admit(caller, token)
                 raise NotPermitted(
                     f"the client {former.name!r} has lost its {permission}"
                 )
         elif page_refusal:
-            if not self._context.catalog.rules.keys:  # Answer as 0.3.0 did.
+            # Keys are not enabled yet, so respond as version 0.3.0 did.
+            if not self._context.catalog.rules.keys:
                 return STRANGER
             raise SentByPage(page_refusal)
         return grant
@@ -184,12 +188,13 @@ class Guard:
         """Raise like ``demand`` unless the client may send this request."""
         assert rule.permission is not None
         request[JUDGED], grant = judged, judged.grant
-        if grant is None:  # Without tokens, from another machine.
+        if grant is None:  # Tokens are off, and the client is on another machine.
             demand(None, rule.permission, is_local=rule.is_local)
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # Only drains have a local rule, and a drain applies to an address.
+                # The only by-id rules with ``is_local`` are those of drains, and a
+                # drain applies to an address.
                 service_id = await _meant(
                     self._context,
                     request,
@@ -199,7 +204,7 @@ class Guard:
                 )
             if (
                 rule.permission is not Permission.DISCOVER
-            ):  # No permission allows writing a copy.
+            ):  # No token may write another datacenter's copy.
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
             judged.service, judged.service_id = name, service_id
@@ -223,7 +228,7 @@ class Guard:
 
 
 async def full_id(context: ServerContext, request: Request) -> ServiceId:
-    """Return the id of the registration that the path names, perhaps by a short id.
+    """Return the full id of the registration in the path, resolving a short id.
 
     Raises AmbiguousId, or like ``ServerContext.reach``.
     """
@@ -253,7 +258,8 @@ async def _meant(
     if is_read and (found := await meant(partial(covers, permission))):
         return found
     if not is_read or grant is not None:
-        # A replica that is behind may not know all registrations that the id fits.
+        # Catch up first: a replica that is behind may not know all registrations that
+        # the short id matches.
         await context.reach(CONSISTENT)
     # If the client may only see the registration, resolve the id anyway, so that the
     # refusal names the missing permission.
@@ -279,7 +285,8 @@ def _is_login_probe(request: Request, error: RegistryError) -> bool:
 def _is_by_browser(request: Request) -> bool:
     if request.method in pages.READS:
         return pages.may_be_browser(request.headers)
-    return pages.is_by_browser(request.headers)  # Headless writes have Origin.
+    # Even a headless browser sends Origin with a write.
+    return pages.is_by_browser(request.headers)
 
 
 def _page_refusal(request: Request, gate: Gate) -> str:
@@ -362,7 +369,8 @@ def user_of(request: Request) -> str:
 def judged_service(request: Request) -> str:
     """Return the service for which a request with an id was permitted, or "".
 
-    The id may belong to another service by the time that the body has arrived.
+    Use this instead of looking up the id again: the id may belong to another service by
+    the time that the body has arrived.
     """
     return request[JUDGED].service if JUDGED in request else ""
 

@@ -20,8 +20,8 @@ from registry.http.answers import Answer
 from registry.http.connections.request_queue import Priority
 from registry.http.request import PlainRequest, Request
 
-# A handler gets either kind of ``Request`` if its route ``is_fast``. Otherwise it
-# always gets aiohttp's.
+# If its route ``is_fast``, a handler gets either a ``PlainRequest`` or aiohttp's
+# request. Otherwise it always gets aiohttp's.
 RouteHandler = Callable[[Any], Awaitable[Answer]]
 
 
@@ -79,10 +79,11 @@ class Mount:
     authorization: Callable[[Request], str | None]
     # Returns the response for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
-    # True if `GET /refusals` and `GET /why` may show the refusal of a request. Their
-    # readers need only permissions for services.
+    # Returns True if `GET /refusals` and `GET /why` may show the refusal of this
+    # request. Their readers need only permissions for services, so they must not see
+    # other requests.
     is_about_services: Callable[[Request], bool] = lambda _: True
-    # Ends the requests that wait for changes, because this replica stops.
+    # Called when this replica stops, to end the requests that wait for changes.
     end_watches: Callable[[], None] = lambda: None
     # A request passes these three hooks in this order. The last must refuse unknown
     # paths.

@@ -30,7 +30,8 @@ from registry.errors import (
 )
 from registry.wire.problems import Problem
 
-if TYPE_CHECKING:  # A real import would load the catalog into the proxy.
+# A runtime import would load the catalog's modules into `registry proxy`.
+if TYPE_CHECKING:
     from registry.http.request import Request
 
 PROBLEM_JSON = "application/problem+json"
@@ -99,7 +100,7 @@ def error_response(request: Request, error: RegistryError) -> web.Response:
 
 
 def from_http(error: web.HTTPException) -> RegistryError:
-    """Translate aiohttp's own errors, but not those for unknown paths and methods."""
+    """Translate an aiohttp error. Unknown paths and methods are handled elsewhere."""
     if isinstance(error, web.HTTPRequestEntityTooLarge):
         return body_too_large()
     return from_status(error.status, error.reason)

@@ -35,7 +35,7 @@ _log = structlog.stdlib.get_logger()
 
 
 class RefusalLog:
-    """The middleware and the fast path report to this object."""
+    """Receives refusals and warnings from the middleware and the fast path."""
 
     def __init__(
         self,
@@ -51,9 +51,9 @@ class RefusalLog:
         self._log_at_s = 0.0
 
     def note(self, request: Request, error: RegistryError, *, is_kept: bool) -> None:
-        """Count the error of a write to a known path.
+        """Count a refused write in the metrics, unless its path is unknown.
 
-        With ``is_kept``, also list it.
+        With ``is_kept``, also store it for `GET /refusals`.
         """
         path = route_template(request)
         if isinstance(error, IndexUnknownHistory):
@@ -85,7 +85,7 @@ class RefusalLog:
         )
 
     def note_warnings(self, request: Request, texts: Sequence[str]) -> None:
-        """Record the warnings of a request to a known path, and log one that is new."""
+        """Record a request's warnings, and log a new warning now and then."""
         if (path := route_template(request)) == UNMATCHED:
             return
         sent = _sent(request, path)

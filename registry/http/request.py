@@ -39,7 +39,7 @@ def seen_in(asked: Asked, address: str) -> Iterator[Seen]:
 
 
 class Head(msgspec.Struct, frozen=True, gc=False):
-    """The headers of a plain request. All requests with the same headers share it."""
+    """The parsed headers of a fast-path request. Equal headers share one object."""
 
     headers: CIMultiDictProxy[str]
     # The parsed values of Content-Length, Connection and If-None-Match.
@@ -47,7 +47,7 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     has_body: bool
     closes: bool
     condition: str | None
-    # True if it came through a proxy, or from a probe.
+    # True if the request came through a proxy, or from a health check.
     is_forwarded: bool
     # The values of the headers that a cached response may depend on.
     variant: str
@@ -58,12 +58,13 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     # The name or address that identifies the caller. If None, the connection's address
     # does.
     known_as: str | None
-    # The tag of the member list that the client has. None if it wants no updates.
+    # The tag that identifies the client's copy of the cluster's member list. None if
+    # the client wants no updates of that list.
     members_tag: str | None
 
 
 class Sent(msgspec.Struct, gc=False):
-    """A plain request as it was sent. ``body`` is all that follows the headers."""
+    """A fast-path request as it was sent. ``body`` is all that follows the headers."""
 
     method: str
     target: str
@@ -104,7 +105,10 @@ class Client(Protocol):
         """What the connection reveals about its peer."""
 
     def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after waiting for a leader since ``since_s``."""
+        """True if the client left after waiting too long for a leader.
+
+        ``since_s`` is the time at which its request began to wait.
+        """
 
     def belong_to(self, user: str) -> None:
         """Count the connection for this user from now on."""

@@ -41,12 +41,12 @@ from registry.http.watchers import WATCHERS_SHARE
 from registry.support.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
-# The receive buffer of a connection; Linux doubles it. It is small because the first
-# read takes all of it, before any handler can refuse a body, and thousands of clients
-# may send at the same moment.
+# The size of a connection's receive buffer; Linux doubles it. It is small because the
+# first read copies the whole buffer into our memory before any handler can refuse the
+# body, and thousands of clients may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
-# How many connections are accepted per turn of the event loop. The loop accepts one per
-# listening descriptor, so the socket is duplicated this often. With a single
+# How many connections are accepted per iteration of the event loop. The loop accepts
+# one per listening descriptor, so the socket gets this many descriptors. With a single
 # descriptor, many clients that connect for each request would wait for seconds.
 ACCEPTED_AT_ONCE = 8
 # The time limit for each step of a TLS handshake.
@@ -55,7 +55,8 @@ HANDSHAKE_S = 10.0
 STUCK_S = 30.0
 # During shutdown, requests in progress may take this share of ``stop_within_s``.
 ANSWERING_SHARE = 0.8
-# During shutdown, this share of ``stop_within_s`` replaces STUCK_S.
+# During shutdown, a client that reads nothing is disconnected after this share of
+# ``stop_within_s``, instead of after STUCK_S.
 STUCK_SHARE = 0.2
 
 Admit = Callable[[], PendingConnection | RefusedConnection]
@@ -217,9 +218,9 @@ class ApiServer:
     async def _listen_by_ipv4(
         self, admit: Callable[[], asyncio.BaseProtocol]
     ) -> Sequence[socket.socket]:
-        """Listen at all IPv4 addresses, too: people write ``::`` for both.
+        """Also listen on all IPv4 addresses: users expect ``::`` to include them.
 
-        asyncio lets a socket at ``::`` take connections by IPv6 only.
+        asyncio makes a socket at ``::`` accept only IPv6 connections.
         """
         try:
             server = await asyncio.get_running_loop().create_server(
@@ -240,10 +241,10 @@ class ApiServer:
             mount.end_watches()
 
     def _close_listeners(self) -> None:
-        """Accept nothing more, and close the listeners by the next turn of the loop.
+        """Stop accepting now, and close the listeners by the next loop iteration.
 
-        asyncio's own loop accepts a socket in one turn, and makes its transport in the
-        next. If the listener is closed in between, nothing closes that socket.
+        asyncio's own loop accepts a socket in one iteration, and makes its transport in
+        the next. If the listener were closed in between, that socket would leak.
         """
         loop = asyncio.get_running_loop()
         self._backlog.listeners.clear()
@@ -258,11 +259,11 @@ class ApiServer:
                 listener.close()
 
     def _with_tls(self, admit: Admit) -> asyncio.BaseProtocol:
-        """Return the protocol of a new connection.
+        """Return the protocol of a new TLS connection, checking the limit first.
 
-        The event loop's own TLS would keep a connection that exceeds the limit open
-        until its handshake is over, and with it a descriptor that the replica needs for
-        its log.
+        With the event loop's own TLS support, a connection beyond the limit would stay
+        open until its handshake is over. It would use a file descriptor that the
+        replica needs for its log.
         """
         pending = admit()
         if isinstance(pending, RefusedConnection):
@@ -319,7 +320,7 @@ class ApiServer:
         return held.held_by(held.heaviest())
 
     def shed(self, fitting: int) -> Iterator[None]:
-        """Close connections in steps until only ``fitting`` remain in memory."""
+        """Close connections in steps, down to the ``fitting`` that fit in memory."""
         self._context.watchers.fitting = fitting
         return self._connections.shed(fitting)
 
@@ -333,7 +334,7 @@ class ApiServer:
         yield watchers.use()
 
     def problems(self) -> tuple[str, ...]:
-        """Return a code if clients hold nearly all connections."""
+        """Return ``connections_low`` if nearly all connections are in use."""
         return ("connections_low",) if self._connections.are_nearly_used_up else ()
 
     def begin_stop(self) -> None:
@@ -352,9 +353,9 @@ class ApiServer:
     ) -> None:
         """End streams and blocking queries, and answer until no client is connected.
 
-        The wait ends ``within_s`` after ``begin_stop``, or when ``hurry`` is set. A
-        client learns from a response that its connection ends. So no request is lost on
-        a connection that is used at least once per ``within_s``.
+        The wait ends ``within_s`` after ``begin_stop``, or when ``hurry`` is set. Each
+        client learns from its next response that its connection will close. So no
+        request is lost on a connection that is used at least once per ``within_s``.
         """
         self.begin_stop()
         if self._stopping_since_s is None:

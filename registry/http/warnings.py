@@ -53,7 +53,7 @@ def warnings_of(request: Request) -> Sequence[str]:
 def bounded(texts: Sequence[str]) -> Sequence[str]:
     """Return the first few warnings, each once, printable and not too long.
 
-    Secrets in addresses are hidden, as others can read warnings, too.
+    Secrets in URLs are hidden, because other clients can read the warnings.
     """
     first = islice(dict.fromkeys(texts), MAX_WARNINGS)
     return [_printable(redact(text)) for text in first]

@@ -39,13 +39,14 @@ from registry.wire.limits import LimitUse
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
-# The share that watchers may hold of the connections that fit into memory.
+# Watchers may hold at most this share of the connections that fit into memory.
 MEMORY_SHARE = 0.95
 # Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If it is
 # running out, the heaviest user's streams are ended for the next SHED_FOR_S.
 MEASURE_EACH_BYTES, SHED_FOR_S = 1024**2, 0.5
 # If at least CROWD clients wait for a lock, one is woken first, and the others after
-# HEAD_START_S. Two clients are woken together, because one may be the lock's holder.
+# HEAD_START_S. If only two wait, both are woken at once, because one of them may be the
+# lock's holder.
 CROWD, HEAD_START_S = 3, 0.025
 # Token changes are detected by polling, as another thread reads the tokens file.
 CHECK_TOKENS_S = 0.1
@@ -80,14 +81,15 @@ class Watchers:
         self._queue = queue
         self._loop = asyncio.get_running_loop()
         self._parked: dict[Hashable, _Parked] = {}
-        # The requests of ``admitted``, by their ``id``.
+        # The requests that are inside an ``admitted`` block, by ``id(request)``.
         self._admitted: dict[int, tuple[Request, Wake]] = {}
         self._is_closed = False
         self._random = Random(0)  # With a seed, simulations repeat exactly.
         self._held: Holdings[_Watcher] = Holdings()
         # Returns the user of a request. Set by ``create_app``.
         self.claim: Callable[[Request], str] = lambda _: ""
-        # The most watchers. The server sets this once it knows its connection limit.
+        # The maximum number of watchers. The server sets this once it knows its
+        # connection limit.
         self.max_count = 750
         # How many connections fit into memory, or None if that is unknown.
         self.fitting: int | None = None
@@ -104,8 +106,9 @@ class Watchers:
     def _limit(self) -> int:
         """The current limit on watchers.
 
-        Low memory never pushes it below the current count. So only the heaviest user is
-        refused, and closing that user's connections makes room.
+        Low memory never pushes the limit below the current number of watchers. That way
+        only the heaviest user is refused, and closing that user's connections makes
+        room for the others.
         """
         if self.fitting is None:
             return self.max_count
@@ -116,7 +119,7 @@ class Watchers:
         return self.filling("watchers", self.count, self._limit)
 
     def filling(self, limit: str, used: int, maximum: int) -> LimitUse:
-        """Like ``use``, for any limit that watchers fill."""
+        """Like ``use``, but for another limit that watchers use up."""
         return use_of(limit, used, maximum, self._held, _watched)
 
     def held_by(self, user: str) -> int:
@@ -124,7 +127,7 @@ class Watchers:
         return self._held.held_by(user)
 
     def may_send(self, request: Request, size_bytes: int) -> bool:
-        """False if a stream must end instead, because unread events are filling memory.
+        """Return False if a stream must end because unread events fill the memory.
 
         One broadcast to thousands of clients that do not read could exhaust the memory.
         """
@@ -186,17 +189,19 @@ class Watchers:
                 try:
                     if judge_again(request):
                         wake()
-                except RegistryError:  # The request will raise the same error.
+                except RegistryError:
+                    # Wake the request, which will then raise the same error.
                     wake()
                 await lane.pause()
 
     async def hold[T](
         self, request: web.Request, waiting: asyncio.Future[T]
     ) -> T | None:
-        """Count a request as a watcher until ``waiting`` is done, then wait for a turn.
+        """Count a request as a watcher until ``waiting`` is done; return its result.
 
-        ``waiting`` is cancelled if the client disconnects, or its permissions change.
-        Raises TooManyWatchers, or like ``judge_again``.
+        Before returning, the request also waits in the queue of woken queries.
+        ``waiting`` is cancelled if the client disconnects, or its permissions change;
+        the result is then None. Raises TooManyWatchers, or like ``judge_again``.
         """
         try:
             with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
@@ -258,10 +263,11 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Give one request a head start, so that the others do not slow it down.
+        """Wake one request before the others, which race it for the same lock.
 
-        The others mostly find the race decided, and do not try. The first is chosen at
-        random, so that no client always loses.
+        The others would only slow it down. When they are woken, they mostly find the
+        lock taken, and do not try. The first request is chosen at random, so that no
+        client always loses.
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:

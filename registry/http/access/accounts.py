@@ -17,13 +17,13 @@ from registry.http.access.grants import Grant, Permission, RateLimit
 from registry.http.access.patterns import Patterns
 from registry.state.catalog.tokens.entries import TokenEntry
 
-# The default issuer of an entry. Unless configured, it is the Kubernetes cluster that
-# the replica runs in.
+# The name of the default issuer of token entries. Unless the tokens file configures it,
+# this issuer is the Kubernetes cluster that the replica runs in.
 KUBERNETES = "kubernetes"
 AUDIENCE = "service-registry"
 GROUPS_CLAIM = "groups"
 DISCOVERY_PATH = "/.well-known/openid-configuration"
-# Kubernetes writes this and NAMESPACE:NAME into the claim `sub`.
+# A ServiceAccount's claim `sub` is this prefix followed by NAMESPACE:NAME.
 ACCOUNT_PREFIX = "system:serviceaccount:"
 ACCOUNT_PATTERN = re.compile(r"[a-z0-9*-]{1,63}/[a-z0-9*.-]{1,253}")
 _ACCOUNT = re.compile(ACCOUNT_PREFIX + r"([a-z0-9-]{1,63}):([a-z0-9.-]{1,253})")
@@ -31,7 +31,8 @@ _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # Matches only the hosts that a Content-Security-Policy can express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
-# A namespace contains none of . _ : ~, so these characters show where it ends.
+# Patterns in which the namespace can be told apart from the rest of a service name: it
+# is next to one of . _ : ~, and no namespace contains these characters.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
@@ -52,16 +53,18 @@ class Issuer(msgspec.Struct, frozen=True):
     # replica's pod.
     url: str = ""
     audience: str | None = None
-    # Setting either of these two skips OIDC discovery of the keys.
+    # If ``keys_url`` or ``keys_file`` is set, the keys are not looked up by OIDC
+    # discovery.
     keys_url: str = ""
     keys_file: str = ""
-    # For the requests to `url` and `keys_url`.
+    # The CA and the bearer token to use in requests to `url` and `keys_url`.
     ca_file: str = ""
     token_file: str = ""
     # The public OAuth client that people log in with. They then send its ID tokens.
     client_id: str = ""
     scopes: tuple[str, ...] = ("profile", "email")
-    # The console's token endpoint. Needed only if it is not on the host of `url`.
+    # The token endpoint that the console calls for a login. Needed only if it is not on
+    # the host of `url`.
     token_url: str = ""
     groups_claim: str = GROUPS_CLAIM
     name_claim: str = ""
@@ -180,7 +183,7 @@ class AccountIndex[T]:
 
     def __init__(self) -> None:
         self._values: list[T] = []
-        # By issuer and ``TokenEntry.account_kind``.
+        # The account patterns, by issuer and ``TokenEntry.account_kind``.
         self._patterns: defaultdict[tuple[str, str], Patterns] = defaultdict(Patterns)
 
     def __len__(self) -> int:

@@ -1,17 +1,18 @@
 """Authenticates a request, although this replica may lack the cluster's newest tokens.
 
-1. Before the replica refuses a client whose token may be new, it catches up. If it
-   cannot, the client is told to try again.
-2. A known token needs no leader. But the disk of a starting replica may hold tokens
-   that were removed long ago. Until the replica has caught up, stored tokens may only
-   read, and only while it has no contact with a leader.
-3. After a restart, only a leader can confirm that the end of the log is committed. If
-   those entries change a token, this replica may have applied them before the restart.
-   So the cluster's tokens are not accepted until those entries are applied, nor while a
-   replica refills an empty disk.
-4. A client of the key-value store waits for a leader, as it does with a token from the
-   tokens file. It has no other replica to try, and Spring treats every 5xx as an empty
-   folder.
+1. Before the replica refuses a client whose token may be new, it catches up with the
+   leader. If it cannot catch up, the client is told to try again.
+2. Normally a known token is accepted even without a leader. But the disk of a starting
+   replica may hold tokens that were removed long ago. So until the replica has caught
+   up, it accepts the cluster's tokens only for reads, and only while it has no contact
+   with a leader.
+3. After a restart, only a leader can confirm that the last log entries are committed.
+   If those entries change a token, this replica may have enforced that change before
+   the restart. So it does not accept the cluster's tokens until it has applied those
+   entries again, nor while it refills an empty disk.
+4. A request to the key-value store waits for a leader instead of failing at once, as it
+   would with a token from the tokens file. Its client has no other replica to try, and
+   Spring treats every 5xx response as an empty folder.
 """
 
 import asyncio
@@ -40,7 +41,7 @@ RETRY_S = 0.2
 
 
 class Admission:
-    """Wraps the gate, and waits for the replica to catch up where tokens require it."""
+    """Calls the gate, but first lets the replica catch up if its tokens may be old."""
 
     def __init__(
         self, gate: Gate, context: ReplicaContext, consensus: Consensus
@@ -78,8 +79,9 @@ class Admission:
                     known = None
                 if not self._may_be_new(caller, authorization):
                     return grant
-                # A known client may just have been given permissions, so try to catch
-                # up. If that fails, it does not wait for a leader.
+                # A known client may just have been given the permission, so try to
+                # catch up. If that fails, treat it as a client without the permission,
+                # and do not wait for a leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant
@@ -99,11 +101,12 @@ class Admission:
         return admit(caller, authorization)
 
     def _trusts(self, grant: Grant, *, is_read: bool) -> bool:
-        """True if the grant needs no confirmation, by rules 2 and 3."""
+        """True if the grant may be used without catching up (rules 2 and 3 above)."""
         if self._has_caught_up or not grant.is_of_cluster:
             return True
         if (view := self._context.view()).caught_up:
-            self._has_caught_up = True  # Cached: it stays true, and the view is costly.
+            # Cache this: it stays true, and building the view is costly.
+            self._has_caught_up = True
             return True
         return is_read and is_leader_silent(view) and self._has_former_tokens()
 
@@ -126,8 +129,9 @@ class Admission:
             return False
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
-        # Every member applies that mark before such a token is added, but this member
-        # may have lost its disk since.
+        # Every member applies ``UNMARKED_ANNOUNCED`` before a token without the cluster
+        # prefix is added. But this member may have lost its disk, and with it that
+        # mark.
         view, rules = self._context.view(), catalog.rules
         if view.caught_up or not file.allows_cluster_tokens:
             return False

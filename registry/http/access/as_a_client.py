@@ -18,21 +18,21 @@ AUTHORITIES = ("ca.crt", "ca.pem")
 
 @dataclass(frozen=True, slots=True)
 class Flaws:
-    """What a client finds wrong with a certificate; an empty text means no flaw."""
+    """What a client finds wrong with a certificate. An empty text means no flaw."""
 
     # A flaw in the dates or the purpose of the certificate, or of an issuer in the same
     # file.
     itself: str
-    # A flaw concerning the name under which this replica advertises itself.
+    # Why the certificate does not match the host name that this replica advertises.
     name: str
     authority: str
 
     def worse_than(self, former: Flaws) -> str:
         """Return the flaws that the former certificate did not have.
 
-        A CA or a name may be missing on purpose: clients may connect through the name
-        of a load balancer. If the former certificate was itself invalid, no flaw
-        counts.
+        A flaw that both have may be intentional: clients may trust another CA, or
+        connect through the name of a load balancer. If the former certificate was
+        itself invalid, any replacement is acceptable, so this returns "".
         """
         if former.itself:
             return ""

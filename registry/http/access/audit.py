@@ -3,8 +3,8 @@
 Refusals are rate-limited per error code, or a client that guesses tokens would drown
 out the other lines. The next line that is logged says how many were skipped.
 
-The newest records also stay in memory, whatever the log level. Each kind has its own
-memory budget, so that frequent records cannot push out rare ones.
+The newest records also stay in memory, whatever the log level. Each kind of record has
+its own memory budget, so that frequent records cannot push out rare ones.
 """
 
 from collections import Counter, deque
@@ -31,7 +31,11 @@ _log = structlog.stdlib.get_logger("registry.audit")
 
 
 class Kept(msgspec.Struct, gc=False):
-    """A record in memory. Few are ever read, so the reader must redact ``fields``."""
+    """An audit record in memory.
+
+    ``fields`` may still contain secrets. Few records are ever read, so the code that
+    reads them does the redaction.
+    """
 
     at_ms: int
     kind: AuditKind
@@ -47,26 +51,31 @@ class Audit:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._second = 0
-        # Refusals in this second, by code.
+        # The number of refusals in the current second, by error code.
         self._refused: Counter[str] = Counter()
-        # By code, the refusals that were skipped since the last line for that code.
+        # For each error code, the number of refusals skipped since its last log line.
         self._left_out: Counter[str] = Counter()
         self._kept = {kind: deque[Kept]() for kind in KINDS}
         self._kept_bytes = dict.fromkeys(KINDS, 0)
         self.started_ms = clock.wall_ms()
-        # By kind, the time after which all records are still in memory.
+        # For each kind of record, a time such that all later records are still in
+        # memory.
         self.complete_after_ms = dict.fromkeys(KINDS, self.started_ms)
 
     def done(
         self, request: Request, path: str, client: str, status: int, kind: AuditKind
     ) -> None:
-        """Record a change. ``path`` is a template."""
+        """Record a change. ``path`` is the route's template, with placeholders."""
         self._record(kind, _fields_of(request, path, client, str(status)), {})
 
     def refused(
         self, request: Request, path: str, client: str, code: str, kind: AuditKind
     ) -> None:
-        """Record a failure as a refusal, or as ``kind`` if it may take effect."""
+        """Record a failed request.
+
+        It is filed as a refusal. If its outcome is unknown, it may still take effect,
+        so it is filed under ``kind``.
+        """
         if code != OutcomeUnknown.code:
             kind = "refusal"
         if (more := self._count(code)) is not None:

@@ -1,9 +1,9 @@
 """TLS certificates of the HTTP port, renewed without a restart.
 
 The listener keeps one TLS context, which delegates each new connection to the most
-recently loaded context. That must happen before the handshake: OpenSSL resumes sessions
-of TLS 1.2 from the context that a connection begins with, and does not verify their
-certificates again.
+recently loaded context. The switch must happen before the handshake, because OpenSSL
+resumes TLS 1.2 sessions from the context that a connection begins with, and does not
+verify their certificates again.
 """
 
 import asyncio
@@ -65,12 +65,12 @@ class Certificates:
     def __init__(
         self, files: TlsFiles, *, are_clients_known_otherwise: bool, host: str = ""
     ) -> None:
-        """Raises ValueError like ``renew``.
+        """Load the files. Raises ValueError like ``renew``.
 
         ``are_clients_known_otherwise`` means that clients can authenticate with tokens,
-        so client certificates are optional. Otherwise every client needs one if there
-        is a ``client_ca_file``. ``host`` is the name under which this replica
-        advertises itself, if there is one.
+        so client certificates are optional. Otherwise every client needs a certificate
+        if there is a ``client_ca_file``. ``host`` is the name under which this replica
+        advertises itself, if it has one.
         """
         self._files = files
         self._is_optional = are_clients_known_otherwise
@@ -83,8 +83,8 @@ class Certificates:
     def renew(self) -> None:
         """Read the files again.
 
-        Raises ValueError with the reason, and the former certificates stay in use. That
-        also happens if the new certificate has a flaw that the former did not have.
+        Raises ValueError if the files are invalid, or if the new certificate has a flaw
+        that the former did not have. The former certificates then stay in use.
         """
         context, content = self._load()
         if content != self._content:
@@ -125,8 +125,9 @@ class Certificates:
         with _reading(f"{certificate} and its key {files.key_file}"):
             context.load_cert_chain(files.cert_file, files.key_file, _refuse_passphrase)
         if files.client_ca_file:
-            # A resumed session is not verified again: an expired certificate, or one of
-            # a removed authority, would stay valid.
+            # Turn off session resumption. A resumed session is not verified again, so a
+            # client certificate would stay valid after its expiry or the removal of its
+            # CA.
             context.options |= ssl.OP_NO_TICKET
             context.num_tickets = 0
             # No partial chains: a certificate grants permissions, so it must lead to a

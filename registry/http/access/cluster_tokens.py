@@ -3,8 +3,9 @@
 A grant is built on first use, so loading a snapshot with many tokens does not stall the
 replica. If an entry in use changes or expires, the gate re-checks all clients.
 
-A replica that was removed from the cluster before the first import, certificate or
-account refuses those tokens as unknown.
+Imported tokens, certificates and accounts carry no prefix that marks them as the
+cluster's. A replica that was removed from the cluster before the first of these was
+added cannot know that they exist, and refuses them as unknown.
 """
 
 import asyncio
@@ -44,9 +45,10 @@ class ClusterTokens(Listener):
         self._catalog = context.catalog
         self._wall_s = wall_s
         self._renew_gate = renew
-        # By identity.
+        # The grants that have been built, by ``TokenEntry.identity``.
         self._grants: dict[str, Grant] = {}
-        # A cache of ``_grants`` by digest, so a request need not build an identity.
+        # The same grants by the digest of their secret, so that a request need not
+        # build the identity string.
         self._by_digest: dict[bytes, Grant] = {}
         # The first expiry among ``_grants``, and the timer that waits for it.
         self._ends_s = inf
@@ -118,7 +120,8 @@ class ClusterTokens(Listener):
         if len(self._indexed) > 2 * stored:
             self._index_accounts()
         in_use = [one for one in entries if self._grants.pop(one.identity, None)]
-        # Changing a secret that no client has used leaves all cached responses valid.
+        # ``_renew`` drops cached responses. That is unnecessary if the change affects
+        # only secrets that no client has used.
         if in_use or not all(one.sha256 for one in entries):
             self._renew()
 
@@ -133,9 +136,10 @@ class ClusterTokens(Listener):
         self._renew_gate()
 
     def _index_accounts(self) -> None:
-        # Finds the identities that match an account, including removed ones.
+        # Finds the identities of the entries that match an account, including removed
+        # entries.
         self.accounts = AccountIndex[str]()
-        # The issuer of each of these identities.
+        # Maps each identity in ``accounts`` to its issuer.
         self._indexed: dict[str, str] = {}
         self._add_accounts(one.entry for one in self.store.by_identity.values())
         self._add_accounts(self.store.lost_keys.values())

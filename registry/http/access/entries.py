@@ -29,9 +29,11 @@ from registry.support.names.remote_names import (
 MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
-# Marks a token for the key-value store. A replica must refuse it if it is unknown.
+# The prefix of tokens made for the key-value store. If such a token is unknown, a
+# replica must refuse it, and not treat the client as one without key permissions.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
-# Marks a token that the cluster stores. If it is unknown, the replica may be behind.
+# The prefix of tokens that the cluster stores. If such a token is unknown, the replica
+# may not have applied it yet.
 CLUSTER_PREFIX = f"{TOKEN_PREFIX}cluster_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 # A script with an empty variable would write this digest, and every request without a
@@ -46,7 +48,7 @@ _NAME = re.compile(r"[^\x00-\x1f\x7f\"\\]{1,100}")
 
 
 def certificate_name(text: str) -> str:
-    """Return one form for all spellings of a DNS name or URI in a certificate.
+    """Normalize a DNS name or URI from a certificate.
 
     >>> certificate_name("DNS:Ops.Example.com.")
     'ops.example.com'
@@ -56,7 +58,7 @@ def certificate_name(text: str) -> str:
 
 
 def normalized(entry: TokenEntry) -> TokenEntry:
-    """Return one form for all spellings of an entry, so that they have one id."""
+    """Normalize an entry, so that all spellings of it get the same id."""
     if entry.service_account and entry.issuer == accounts.KUBERNETES:
         return replace(entry, issuer="")
     return replace(entry, certificate=certificate_name(entry.certificate))
@@ -180,7 +182,8 @@ def grant_for(
     """Return what a valid entry permits."""
     by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
-    if of.report is None and of.is_for_strangers:  # Reports can open breakers.
+    # Reports can eject instances, so allow them only within an account's own namespace.
+    if of.report is None and of.is_for_strangers:
         report = tuple(filter(accounts.is_confined, report))
     services = {
         Permission.REGISTER: of.register,

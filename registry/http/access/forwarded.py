@@ -8,8 +8,8 @@ from registry.model import PROBE_HEADER
 from registry.state.catalog.limits import MAX_HOST_LENGTH
 from registry.support.names.addresses import canonical_host, split_host_port
 
-# A proxy or a health check adds these headers. A proxy may run on this machine while
-# its clients do not.
+# A proxy or a health check adds these headers. A request that has one does not count as
+# local, because a proxy on this machine may serve remote clients.
 FORWARDED = (
     "Forwarded",
     "Via",

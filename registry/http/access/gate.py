@@ -71,7 +71,8 @@ class Gate:
         self.wall_s = wall_s
         self.logins = Logins()
         self.cluster: ClusterTokens | None = None
-        # The ``Grant.entry_ids`` of the clients whose use has yet to be recorded.
+        # The ``Grant.entry_ids`` of recently admitted clients. ``UseReporter`` takes
+        # them from here, and records when each token was last used.
         self.used: set[tuple[str, ...]] = set()
         self._with_accounts: tuple[Tokens, Tokens] | None = None
         self._renewing = threading.Lock()
@@ -83,7 +84,7 @@ class Gate:
         self._former_names: dict[str, str] = {}
 
     def follow(self, context: ReplicaContext) -> None:
-        """Admit the cluster's tokens, too."""
+        """Start accepting the tokens that the cluster stores, besides the file's."""
         self.cluster = ClusterTokens(context, lambda: self.wall_s(), self.renew)
         self._with_accounts = None
 
@@ -160,7 +161,8 @@ class Gate:
     ) -> Grant | None:
         if token.startswith(CLUSTER_PREFIX):
             return None
-        # The header may be meant for a proxy, and the certificate for the registry.
+        # A client may send both: an Authorization header that is meant for a proxy, and
+        # a certificate for the registry.
         found = self._of_certificate(caller, file) if caller.names else None
         tokens = self.with_accounts(file)
         if _may_be_of_account(token, tokens):
@@ -172,7 +174,10 @@ class Gate:
         return found
 
     def _of_certificate(self, caller: ConnectionPeer, file: Tokens) -> Grant | None:
-        """Use the first known name, but an admin entry in the file always wins."""
+        """Return the grant of the first name in the certificate that has an entry.
+
+        An admin entry in the tokens file takes precedence over all other entries.
+        """
         found = file.of_certificate(caller.names)
         if self.cluster is None or (found is not None and found.is_admin):
             return found
@@ -193,7 +198,8 @@ class Gate:
     def _refuse(
         self, caller: ConnectionPeer, header: str | None, token: str, file: Tokens
     ) -> NoReturn:
-        # A former account is not named, because its JWT has not been verified.
+        # Accounts are not looked up here: their JWT has not been verified, so the error
+        # must not name them.
         for one in _identities(caller, token):
             if self.cluster is not None and (ended := self.cluster.why_ended(one)):
                 refusal = UnknownToken(str(ended))
@@ -236,9 +242,9 @@ class Gate:
     ) -> FormerToken | None:
         """Say why a refused client's token is no longer valid; None if it never was.
 
-        The cluster keeps tombstones of its own tokens. The file keeps none, so a
-        restart forgets the names of its removed entries. But the log still records
-        their use.
+        The cluster keeps tombstones of its own tokens. The tokens file keeps none, so
+        after a restart the names of its removed entries are unknown. Such an entry is
+        still recognized, because the Raft log records when it was last used.
         """
         token, cluster = token_of(authorization or ""), self.cluster
         if cluster is None or self.tokens is None:
@@ -251,7 +257,8 @@ class Gate:
                 found = next(filter(None, ends), None)
                 return found or self.logins.former(token, tokens, now_s)
         identities = _identities(caller, token)
-        if token.startswith(CLUSTER_PREFIX):  # The gate ignored its certificate.
+        # With such a token, ``admit`` ignores the client's certificate.
+        if token.startswith(CLUSTER_PREFIX):
             del identities[1:]
         for one in identities:
             if ended := cluster.why_ended(one):
@@ -265,10 +272,13 @@ class Gate:
     ) -> Grant | None:
         """Like ``admit``, but return ``STRANGER`` if the client lacks a permission.
 
-        ``permission`` is a permission for keys. This raises only for a signed token
-        whose account has the permission, for a client that used to have it, and for an
-        unknown token that was made for keys or by the cluster. Such a client relies on
-        a truthful response.
+        ``permission`` is a permission for keys. Some clients expect to have it, and
+        must get an error instead of being treated as a stranger. So this still raises
+        for:
+
+        - an invalid signed token whose account has the permission;
+        - a client that used to have the permission;
+        - an unknown token that was made for keys, or by the cluster.
         """
         token = token_of(authorization or "")
         try:
@@ -285,7 +295,8 @@ class Gate:
                 )
                 lost.client = grant.name
                 raise lost
-            if grant.expires_s is not None:  # Its signed token is valid.
+            # The client has a valid signed token, but not the permission.
+            if grant.expires_s is not None:
                 return STRANGER
         assert self.tokens is not None
         tokens, digest = self.with_accounts(self.tokens), digest_of(token)
@@ -409,12 +420,14 @@ def _missing(grant: Grant, permission: Permission, services: list[str]) -> str:
 
 def _line(grant: Grant, permission: Permission, missing: list[str]) -> str:
     present = () if EVERY in missing else grant.services.get(permission, ())
-    if grant.expires_s is not None:  # Other accounts may share its entry.
+    # The client is an account, and other accounts may share its entry.
+    if grant.expires_s is not None:
         whose = "for one of its groups" if grant.is_person else "of its own"
         return f"an entry {whose} with {permission} = [{toml_texts(missing)}]"
     if len(present) > MAX_ADVISED:
         return f"also {toml_texts(missing)} in {permission}"
-    # The suggested line replaces the current line, so it repeats the current patterns.
+    # The suggested line replaces the token's current line, so it must repeat the
+    # current patterns.
     return f"{permission} = [{toml_texts([*present, *missing])}]"
 
 

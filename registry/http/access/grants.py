@@ -19,7 +19,7 @@ class Permission(StrEnum):
 
     # Register, renew, drain and deregister instances.
     REGISTER = "register"
-    # Lists, picks, streams, histories.
+    # Read lists of instances, picks, event streams and histories.
     DISCOVER = "discover"
     # Report the outcome of calls.
     REPORT = "report"
@@ -33,9 +33,10 @@ class Permission(StrEnum):
     READ_KEYS = "read_keys"
     # Write and lock keys, and have sessions. It includes reading those keys.
     WRITE_KEYS = "write_keys"
-    # Snapshots, which hold all services, the secrets of their checks, and all keys.
+    # Download snapshots, which hold all services, the secrets of their checks, and all
+    # keys.
     BACKUP = "backup"
-    # All of these, and changes to the cluster.
+    # All other permissions, and changes to the cluster.
     ADMIN = "admin"
 
 
@@ -107,8 +108,8 @@ class Grant:
     # True if the client has ``BACKUP`` only because it may discover all services and no
     # entry sets ``backup``. Its snapshots contain no keys.
     backs_up_by_discover: bool = False
-    # The entries that this grant was built from, and whether the cluster stores any of
-    # them.
+    # The ids of the token entries that this grant was built from. ``is_of_cluster`` is
+    # True if the cluster stores any of these entries.
     entry_ids: tuple[str, ...] = ()
     is_of_cluster: bool = False
     # The uid of the pod that the signed token is bound to, if any.
@@ -117,18 +118,18 @@ class Grant:
     is_person: bool = False
 
     def patterns(self, permission: Permission) -> tuple[str, ...]:
-        """Return the services, locks or keys for which it has a permission."""
+        """Return the services, locks or keys for which the client has a permission."""
         return (EVERY,) if self.is_admin else self.services.get(permission, ())
 
     def allows(self, permission: Permission, service: str) -> bool:
-        """Return True if it permits this for a service; ``EVERY`` stands for all."""
+        """True if the client has a permission for a service (``EVERY``: for all)."""
         if MARK in service:
             permission, service = needed_for(permission, service)
         patterns = self.services.get(permission, ())
         return self.is_admin or service in patterns or matches(patterns, service)
 
     def allows_tree(self, permission: Permission, prefix: str) -> bool:
-        """Return True if it permits this for every key that could have a prefix."""
+        """True if the client has a permission for every possible key with a prefix."""
         return matches_tree(self.patterns(permission), prefix)
 
 
@@ -139,5 +140,6 @@ def home_of(grant: Grant | None) -> str:
     return "in the tokens file"
 
 
-# The grant of a client that lacks the permission of an optional rule.
+# The grant that ``Gate.admit_optional`` returns for a client without the permission. It
+# permits nothing.
 STRANGER = Grant("", {})

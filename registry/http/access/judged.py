@@ -1,8 +1,8 @@
 """Keeps a request from outliving its token, or the permissions that it began with.
 
-The guard authorizes a read again before it responds, and ``Watchers`` wakes the clients
-whose permissions have changed. Any other handler must call ``judge_again`` after a
-wait.
+For reads this is automatic: the guard authorizes a read again before it responds, and
+``Watchers`` wakes the clients whose permissions have changed. The handler of any other
+request must call ``judge_again`` after it has waited.
 """
 
 from collections.abc import Callable
@@ -37,8 +37,8 @@ JUDGED = web.RequestKey("judged", Judged)
 def judge_again(request: Request, *, may_have_expired: bool = False) -> bool:
     """Authorize a request again. Return True if its permissions have changed.
 
-    ``permit`` then uses the new permissions. Raises the guard's refusal. This costs
-    next to nothing while no token changes.
+    Later calls of ``permit`` use the new permissions. Raises if the request is no
+    longer allowed. The check is nearly free unless the tokens have changed.
     """
     if (judged := request.get(JUDGED)) is None:
         return False

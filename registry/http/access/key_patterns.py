@@ -14,7 +14,8 @@ from registry.support.names.prefix_patterns import matches_tree
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
 # {namespace} comes first, and is followed by a character that no namespace contains.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
-# A pattern cannot name these characters of a key.
+# These characters have a special meaning in a pattern, so a pattern cannot match them
+# literally.
 _SPECIAL = re.compile(r"[*{]")
 _SHOWN_CHARS = 100
 

@@ -1,7 +1,8 @@
 """Records in the Raft log when each token was last used, to the hour.
 
-The first use after an hour without any is written at once. A busy token's timestamp is
-renewed somewhat early, so that the write can be delayed and batched with other tokens.
+If a token's stored time is over an hour old, its next use is written at once. The time
+of a token in constant use is updated somewhat before the hour is over, so that the
+write can wait to be batched with those of other tokens.
 """
 
 import asyncio
@@ -36,7 +37,8 @@ class UseReporter:
         self._context = context
         self._gate = gate
         self._lane = context.pacer.lane("tokens")
-        # The time of the last use by ``TokenEntry.id``, oldest first.
+        # The uses that are not written yet. Maps ``TokenEntry.id`` to the time of the
+        # last use, oldest first.
         self._pending: dict[str, int] = {}
         self._write_at_s = 0.0
 
@@ -53,7 +55,7 @@ class UseReporter:
             await asyncio.wait_for(self.report(), STOP_WITHIN_S)
 
     async def report(self) -> None:
-        """Take the gate's uses, and write those that are due."""
+        """Collect the token uses from the gate, and write those that are due."""
         context, now_ms = self._context, self._context.clock.wall_ms()
         async for part in self._lane.slices(list(self._gate.used)):
             self._gate.used.difference_update(part)
@@ -62,10 +64,12 @@ class UseReporter:
         is_due = self._pending and context.clock.now_s() >= self._write_at_s
         if not (is_due and context.catalog.rules.tokens):
             return
-        # A leader that stops may not know its successor yet.
+        # Also try during shutdown: a leader that has just stepped down may not know its
+        # successor yet.
         if context.proposals.has_leader() or context.view().stopping:
             with suppress(RegistryError):  # The next report tries again.
-                # An old use must not replace a later one that is not applied here yet.
+                # Catch up first, so that an old use does not overwrite a later use that
+                # this replica has not applied yet.
                 await self._consensus.read_barrier(
                     deadline_s=context.clock.now_s() + DEADLINE_S
                 )

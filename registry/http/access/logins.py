@@ -79,8 +79,8 @@ class KeySet:
     keys: list[Key] = field(default_factory=list)
     # Unknown key ids that tokens have named since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # The key ids that the last fetch looked for. If one is still unknown, it is
-    # invalid.
+    # The key ids that were wanted when the last fetch began. A token with one of these
+    # ids is refused as invalid if the id is still unknown.
     looked_for: set[str] = field(default_factory=set)
 
 
@@ -106,7 +106,8 @@ class _Claims(msgspec.Struct):
     exp: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
     nbf: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
     iat: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
-    # The client that asked for the token. Only an issuer with `client_id` reads it.
+    # The OAuth client that the token was issued to. It is checked only if the issuer
+    # has a `client_id`.
     azp: Any = None
 
 
@@ -189,12 +190,14 @@ class Logins:
         return login.grant
 
     def is_genuine(self, token: str, tokens: Tokens, now_s: float) -> bool:
-        """True if an issuer has signed a token that ``admit`` has just refused."""
+        """True if a token that ``admit`` has just refused has a valid signature."""
         if self._logins.get(digest := digest_of(token)) is not None:
             return True
         try:
             login = _parse(token)
-            if now_s < login.claims.exp:  # ``admit`` already failed to verify it.
+            # The token has not expired, so ``admit`` has already tried and failed to
+            # verify it.
+            if now_s < login.claims.exp:
                 return False
             self._accepting(token, login, tokens)
         except UnknownToken, KeysMissing:
@@ -203,7 +206,10 @@ class Logins:
         return True
 
     def former(self, token: str, tokens: Tokens, now_s: float) -> FormerToken | None:
-        """Say why a genuine token is no longer valid; None if no entry matched it."""
+        """Say why a correctly signed token is no longer valid.
+
+        Returns None if no entry has ever matched the token.
+        """
         if (login := self._logins.get(digest_of(token))) is None:
             return None
         has_expired = now_s >= login.claims.exp
@@ -213,7 +219,8 @@ class Logins:
         names, account = self.claimed(token, tokens.issuers)
         if has_expired and tokens.grants_of_account(names, account):
             issuers = [issuer for issuer in tokens.issuers if issuer.name in names]
-            with suppress(UnknownToken):  # A nameless token was never admitted.
+            # A token without the name claim was never admitted.
+            with suppress(UnknownToken):
                 name = _client_name(issuers, account, _claims_in(token))
                 return FormerToken(name, "expired")
         return None
@@ -246,7 +253,7 @@ class Logins:
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
-        """Return the issuers that accept a token, at least one.
+        """Return the issuers that accept a token, or raise if none does.
 
         Most Kubernetes clusters have the same `iss`, so only the key tells them apart.
         """
@@ -331,7 +338,8 @@ def _client_name(issuers: list[Issuer], account: Account, claims: people.Claims)
     """
     first = issuers[0]
     if first.naming_claim:
-        # With a colon, `a:b@c` would look like a password, and logs would hide it.
+        # Separate with `~`. With a colon, `issuer:name@domain` would look like a
+        # password in a URL, and logs would hide it.
         return f"{first.name}~{people.name_in(claims, first)}"
     is_own = any(issuer.name == KUBERNETES for issuer in issuers)
     return str(account) if is_own else f"{first.name}:{account}"
@@ -351,7 +359,8 @@ def _parse(token: str) -> _Login:
         parts = jwt.decode_complete(token, options={"verify_signature": False})
         header = msgspec.convert(parts["header"], _Header)
         claims = msgspec.convert(parts["payload"], _Claims)
-    except msgspec.ValidationError as error:  # It names the field, but not its value.
+    except msgspec.ValidationError as error:
+        # This error is safe to show: it names the field, but not its value.
         raise UnknownToken(
             f"the token has a missing or wrong claim: {error}. A pod needs a projected"
             " token, not that of a Secret"

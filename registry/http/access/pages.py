@@ -6,14 +6,14 @@ the page, and that no page can change:
 
 - ``Origin``, with each write: the scheme, host and port of the page, or ``null``.
 - ``Sec-Fetch-Site``, only over https or to localhost: how the page's origin and ours
-  are related. After redirects, it has the most distant relation.
+  are related. After redirects, it gives the most distant relation of any step.
 
 A site can make its own name point to a replica (DNS rebinding). Its page then has the
-right origin, but no token. So without tokens, a page must use a host name that no other
-site can have.
+same origin as the registry, but it has no token. So if tokens are off, a page is
+accepted only at a host name that no other site can have, such as localhost.
 
-Such a page can also read, and over plain http its reads have neither header. So any
-read of secrets by a browser is treated as sent by a page.
+A page that uses DNS rebinding can also read responses, and over plain http its reads
+have neither header. So any read of secrets by a browser is treated as sent by a page.
 """
 
 import re
@@ -26,7 +26,8 @@ from aiohttp import web
 from registry.support.names.addresses import canonical_host, is_loopback
 from registry.support.wording.visible import visible
 
-if TYPE_CHECKING:  # A real import would load the catalog into the proxy.
+# A runtime import would load the catalog's modules into `registry proxy`.
+if TYPE_CHECKING:
     from registry.http.request import Request
 
 READS = frozenset(("GET", "HEAD"))
@@ -58,10 +59,11 @@ def is_by_page(request: Request) -> bool:
 
 
 def is_by_browser(headers: Container[str]) -> bool:
-    """Return True if a browser sends these headers, whose names are in lower case.
+    """Return True if these header names (in lower case) come from a browser.
 
     Most browsers add ``Accept-Language`` to each request. So does ``fetch`` in Node.js,
-    but with ``Sec-Fetch-Mode``, which a browser sends only with ``Sec-Fetch-Site``.
+    but it also sends ``Sec-Fetch-Mode`` without ``Sec-Fetch-Site``, which no browser
+    does.
     """
     return (
         "origin" in headers
@@ -71,11 +73,11 @@ def is_by_browser(headers: Container[str]) -> bool:
 
 
 def may_be_browser(headers: Mapping[str, str]) -> bool:
-    """Like ``is_by_browser``, but also True for a read of a headless Chromium.
+    """Like ``is_by_browser``, but also True for a read by a headless Chromium.
 
-    That browser sends no language, but a page can neither change its ``User-Agent`` nor
-    remove ``Accept-Encoding``. Other browsers' user agents prove nothing, because
-    programs copy them.
+    That browser sends no ``Accept-Language``, but a page can neither change its
+    ``User-Agent`` nor remove ``Accept-Encoding``. The user agents of other browsers are
+    not checked, because ordinary programs copy them.
     """
     return is_by_browser(headers) or (
         "HeadlessChrome/" in headers.get("user-agent", "")
@@ -85,7 +87,7 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
 
 
 def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
-    """Return why a browser's read may come from a foreign page, or "" if it cannot."""
+    """Return why a browser's read is refused as possibly foreign, or "" if safe."""
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
     here = _address(request.host)

@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 class _Node:
     """The pieces that may follow a star. The root holds those before the first star."""
 
-    # The next nodes, by the piece up to the next star.
+    # Maps the piece of text up to the next star to the node after that star.
     children: dict[str, _Node] = field(default_factory=dict)
-    # The numbers of the patterns that end here, by their last piece.
+    # Maps the last piece of each pattern that ends here to the pattern's numbers.
     ends: dict[str, list[int]] = field(default_factory=dict)
     # The lengths of the keys of ``children`` and ``ends``.
     lengths: set[int] = field(default_factory=set)

@@ -12,8 +12,9 @@ from registry.support.wording.visible import visible
 
 MAX_NAME_CHARS = 200
 FEWER_GROUPS = "let the issuer send only the groups that the registry needs"
-# Issuers list in these claims what they left out for lack of space: Entra ID in the
-# first, and SAP's Identity Authentication in the others (its manual has the typo).
+# If a claim is too large for the token, the issuer leaves it out and names it in one of
+# these claims. Entra ID uses the first, and SAP's Identity Authentication the other two
+# (the misspelling is from SAP's manual).
 _LEFT_OUT = ("_claim_names", "sap_introspect", "sap_intospect")
 _SHOWN_GROUPS, _SHOWN_CHARS = 10, 100
 
@@ -46,7 +47,7 @@ def name_in(claims: Claims, issuer: Issuer) -> str:
         )
     name = visible(name)
     # The audit log would redact a name that looks like a secret, such as
-    # `urn:ann@example`.
+    # `urn:ann@example`. So percent-encode such a name.
     return name if redact(name) == name else quote(name, safe="")
 
 

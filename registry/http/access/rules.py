@@ -9,7 +9,7 @@ from registry.wire.audit import AuditKind
 
 
 def none(_request: Request) -> Iterable[str]:
-    """Return no service: every token permits such a request."""
+    """Return no service, so that every valid token permits the request."""
     return ()
 
 
@@ -20,20 +20,21 @@ def every(_request: Request) -> Iterable[str]:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rule:
-    """What a path needs. Rules are compared by identity."""
+    """The permission that a path requires. Rules are compared by identity."""
 
     # None means that no token is needed.
     permission: Permission | None = None
     services: Callable[[Request], Iterable[str]] = none
-    # The path has a registration's id, and the permission is needed for that service.
+    # True if the path contains a registration's id, and the permission is needed for
+    # that registration's service.
     is_by_id: bool = False
     # Without tokens, the request is only permitted from the replica's own machine.
     is_local: bool = False
     # The request is frequent, so the audit log records it only if it is refused.
     is_routine: bool = False
-    # A client that lacks the permission entirely, or has no valid token, is not
-    # refused. The handler gets the grant ``STRANGER``, and must show and change
-    # nothing.
+    # If True, a client that lacks the permission entirely, or has no valid token, is
+    # not refused. The handler gets the grant ``STRANGER``, and must then neither show
+    # nor change any data.
     is_optional: bool = False
     # The responses contain secrets, so a foreign web page may not even read them.
     is_secret: bool = False

@@ -28,12 +28,12 @@
 The ``*.toml`` files of a folder count as one file.
 
 ``per_second = 100`` limits the requests that each replica takes from this client. A
-client that may discover a service may also report calls to it, unless there is a
-``report``.
+client that may discover a service may also report calls to it, unless its entry has a
+``report`` field.
 
-``backup = true`` permits snapshots. While no entry has it, ``discover = ["*"]`` permits
-them, too, but without keys: backup jobs that were set up with an earlier version have
-such a token.
+``backup = true`` permits snapshots. As long as no entry has that field, ``discover =
+["*"]`` also permits snapshots, but without the key-value store. That keeps the backup
+jobs of earlier versions working.
 """
 
 import hashlib
@@ -72,7 +72,7 @@ from registry.support.wording.redaction import HIDDEN, redact
 
 MAX_HOLDERS = 10_000
 MAX_ISSUERS = 32
-# The size of a file, or of all files in a folder together.
+# The size limit of a tokens file, or of all files in a folder together.
 MAX_FILE_BYTES = 8 * 1024 * 1024
 MAX_FILES = 100
 # An error shows at most this many mistakes of a file.
@@ -118,10 +118,10 @@ _FIELDS = {
 class Tokens:
     """The parsed tokens file: all known clients and their grants."""
 
-    # By the SHA-256 of their tokens. A client cannot choose the digest, so the duration
-    # of a lookup reveals nothing about valid tokens.
+    # The grants by the SHA-256 of their token. A client cannot choose the digest, so
+    # the duration of a lookup reveals nothing about valid tokens.
     by_digest: Mapping[bytes, Grant]
-    # By a DNS name or URI in their certificates.
+    # The grants by a DNS name or URI in the client's certificate.
     by_certificate: Mapping[str, Grant]
     # If False, every client that may discover all services gets snapshots.
     has_backup_entry: bool
@@ -132,7 +132,7 @@ class Tokens:
     # A hash that is equal for files that differ only in formatting. Never show it to a
     # client.
     digest: str
-    # The entries in force, and all issuers that an entry may name.
+    # The entries in force. ``declared`` has all issuers that an entry may name.
     entries: tuple[TokenEntry, ...]
     declared: tuple[Issuer, ...]
     has_admin_entry: bool
@@ -141,7 +141,11 @@ class Tokens:
 
     @property
     def allows_cluster_tokens(self) -> bool:
-        """True if an administrator can always get in, and backups hold the tokens."""
+        """True if the file has an admin entry and a backup entry.
+
+        Then an administrator can always get in, and backups include the cluster's
+        tokens.
+        """
         return self.has_admin_entry and self.has_backup_entry
 
     def __len__(self) -> int:
@@ -163,7 +167,7 @@ class _Document:
     """The tables of one file as they are written, and the mistakes found in them."""
 
     def __init__(self, text: str, prefix: str = "") -> None:
-        """``prefix`` goes before each mistake. Raises ValueError."""
+        """Parse a file. ``prefix`` is put before each error. Raises ValueError."""
         self._text, self._prefix = text, prefix
         try:
             self.tables = _tables(text)
@@ -238,7 +242,8 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
     by_certificate: dict[str, TokenEntry] = {}
     for entry in (entry for entry in entries if entry.certificate):
         name = certificate_name(entry.certificate)
-        # Version 0.1.0 accepted several spellings of a name, and the canonical one won.
+        # Version 0.1.0 allowed several entries that spell one name differently. As in
+        # that version, the entry with the canonical spelling wins.
         if name == entry.certificate or name not in by_certificate:
             by_certificate[name] = normalized(entry)
     others = [normalized(entry) for entry in entries if not entry.certificate]
@@ -282,9 +287,10 @@ def _digest(
     by_account: Iterable[AccountEntry],
     issuers: Mapping[str, Issuer],
 ) -> str:
-    """Return a digest of who may do what, without the paths of this machine.
+    """Return a hash of all clients and their permissions.
 
-    Replicas of different versions compare it, so a file's digest must never change.
+    It leaves out file paths, which differ between machines. Replicas of different
+    versions compare this hash, so the way it is computed must never change.
     """
     clients = {
         _digest_row(kind, known_by, grant.name, _permitted(grant))
@@ -409,7 +415,8 @@ def without(text: str, name: str, *, keeps_last: bool = False) -> str:
         raise ValueError(f"there is no token with the name {name!r}")
     removed = set(places[:-1] if keeps_last else places)
     rest = "".join(part for place, part in enumerate(parts) if place not in removed)
-    # An empty file counts as damaged, and the former tokens would stay valid.
+    # Never write an empty file: it counts as damaged, so the former tokens would stay
+    # valid.
     return (
         rest if rest.strip() else "# There are no tokens: every request is refused.\n"
     )
@@ -475,7 +482,8 @@ def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
 
 
 def _text(content: bytes, prefix: str) -> str:
-    # A full disk can leave an empty file, so keep the former tokens.
+    # A full disk can leave an empty file. Refuse it, so that the former tokens stay in
+    # use.
     if not content.strip():
         purpose = "if it has no entries" if prefix else "to refuse every request"
         raise ValueError(f"{prefix}is empty; {purpose}, write a comment into it")

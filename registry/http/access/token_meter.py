@@ -14,7 +14,8 @@ from registry.state.catalog.tokens.store import RESTORED, SAVED_MS
 from registry.wire.cluster import ExpiringToken, TokenUsage
 from registry.wire.times import time_of
 
-# The pause between two passes, and the shorter one after a change of the tokens.
+# The pause between two passes over all tokens, and the shorter pause after a token has
+# changed.
 EACH_S, AFTER_CHANGE_S = 30.0, 1.0
 MAX_NAMED = 10
 

@@ -2,7 +2,8 @@
 
 The queue is FIFO. If it is long, each accepted connection belongs to a client that has
 already given up. So an overloaded replica shortens the queue to what it accepts in half
-a second. The kernel then ignores the excess at no cost to us, and those clients retry.
+a second. The kernel then drops further connection attempts at no cost to the replica,
+and those clients retry.
 """
 
 import socket
@@ -18,7 +19,10 @@ MEASURED_S = 1.0
 
 
 class Backlog:
-    """The queue of one port. The server sets ``listeners`` and counts ``accepted``."""
+    """The accept queue of one port.
+
+    The server fills ``listeners``, and increments ``accepted`` for each connection.
+    """
 
     def __init__(self, overload: Overload, now_s: Callable[[], float]) -> None:
         self.listeners: list[socket.socket] = []

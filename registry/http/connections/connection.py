@@ -1,6 +1,6 @@
-"""aiohttp's part of a connection; `fast/protocol.py` has the other part.
+"""The part of a connection that aiohttp handles. See `fast/protocol.py` for the rest.
 
-Bytes that are no valid HTTP are answered with a problem document, too.
+Even input that is not valid HTTP gets an error response in our usual format.
 
 When the replica stops, or a connection is old, its next response says ``Connection:
 close``. So the client sends nothing more on it, and no request is lost.
@@ -40,8 +40,9 @@ READ_BUFFER_BYTES = 16 * 1024
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
-# A close and a half-close look the same. If a client ends its input after waiting this
-# long for a leader, it has given up. A script that half-closes does so at once.
+# The server cannot tell a close from a half-close, except by timing. A client that ends
+# its input after waiting this long for a leader is taken to have given up. A script
+# that half-closes does so right after its request.
 GIVES_UP_AFTER_S = 1.0
 # After the end of the input we poll whether all requests are answered, because aiohttp
 # has no callback for that. These are the first and the longest polling interval.
@@ -49,7 +50,10 @@ FIRST_POLL_S, LOOK_EVERY_S = 0.001, 0.1
 
 
 def judge_long_line(request: web.Request) -> None:
-    """Raise HeadTooLarge, unless a write's target is long only for an explanation."""
+    """Raise HeadTooLarge for a long request line.
+
+    A write is exempt if the excess is only an explanation, such as `reason=`.
+    """
     path, mark, query = request.raw_path.partition("?")
     rest = path + _EXPLANATION.sub("", mark + query)
     if request.method in READS or len(rest) > MAX_LINE_BYTES:
@@ -75,7 +79,7 @@ class ConnectionSettings:
     now_s: Callable[[], float]
     has_leader: Callable[[], bool]
     body_follows_s: float
-    # More headers for the response that ends a connection.
+    # Returns extra headers for the last response of a connection.
     last_headers: Callable[[], dict[str, str]] = dict
 
 
@@ -92,7 +96,7 @@ class ConnectionListener(Protocol):
 class CancelWhenLost:
     """Implements ``ConnectionListener``: cancels a future when the client has gone.
 
-    That ends the handler that waits for the future, too.
+    That also ends the handler that awaits the future.
     """
 
     def __init__(self, waiter: asyncio.Future[Any]) -> None:
@@ -146,8 +150,8 @@ class ApiProtocol(RequestHandler):
         super().__init__(
             settings.manager,
             loop=settings.loop,
-            # Inherited from the listening socket. On macOS, setting it fails after a
-            # reset.
+            # Connections inherit TCP keepalive from the listening socket. Setting it
+            # again fails on macOS if the client has already reset the connection.
             tcp_keepalive=False,
             keepalive_timeout=settings.keep_alive_s,
             lingering_time=LINGER_S,
@@ -162,8 +166,8 @@ class ApiProtocol(RequestHandler):
         self._settings = settings
         self._on_closed = on_closed
         self.belong_to = belong_to
-        # Kept until the connection has ended: aiohttp drops its transport when it
-        # begins to close.
+        # Our own reference to the transport, kept until the connection has ended.
+        # aiohttp drops its reference as soon as it begins to close.
         self._open_transport: asyncio.Transport | None = None
         # Whether the next response is the last one.
         self._is_ending = False
@@ -174,13 +178,15 @@ class ApiProtocol(RequestHandler):
         self._is_watching = False
         self.has_input_ended = False
         self.pace: Pace | None = None
-        # When the input ended, if the cluster had no leader then.
+        # The time at which the client ended its input, if the cluster had no leader
+        # then.
         self._left_without_leader_s = -inf
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self._open_transport = cast(asyncio.Transport, transport)
-        _ = self.peername  # aiohttp caches it now: a lost socket has no peer.
+        # Make aiohttp cache the peer's address now: a lost socket no longer knows it.
+        _ = self.peername
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Finish the requests that arrived, then tell the listener and the server."""
@@ -242,9 +248,9 @@ class ApiProtocol(RequestHandler):
         return self.is_waiting and not is_blocked
 
     def leave(self) -> float:
-        """Detach from the connection, but keep it open.
+        """Detach aiohttp from the connection, but keep the connection open.
 
-        Return the last response's time.
+        Return the time of the last response.
         """
         self.transport = self._open_transport = None
         super().connection_lost(None)
@@ -253,7 +259,7 @@ class ApiProtocol(RequestHandler):
     def drop_transport(self) -> bool:
         """Drop a lost transport, so that ``connection_lost`` can follow later.
 
-        Return False, and keep it, if a request remains to be carried out.
+        If a request has yet to be carried out, keep the transport and return False.
         """
         if self.has_queued or self._has_work():
             return False
@@ -272,7 +278,10 @@ class ApiProtocol(RequestHandler):
         self._close_when_done(FIRST_POLL_S)
 
     def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after waiting for a leader since ``since_s``."""
+        """True if the client left after waiting too long for a leader.
+
+        ``since_s`` is the time at which its request began to wait.
+        """
         return self._left_without_leader_s - since_s > GIVES_UP_AFTER_S
 
     def _close_when_done(self, pause_s: float) -> None:
@@ -346,7 +355,7 @@ class ApiProtocol(RequestHandler):
     def _hang_up(self) -> None:
         if (transport := self.transport) is not None:
             self.close()  # From now on, aiohttp ignores what it reads.
-            self.transport = None  # Or aiohttp would close the socket at once.
+            self.transport = None  # Otherwise aiohttp would close the socket at once.
             sockets.hang_up(transport, self.loop)
 
     def handle_error(

@@ -28,7 +28,8 @@ class DiscardingTransport(asyncio.Transport):
         """Pass a ``peername`` saved earlier: a lost transport may not know it."""
         known = {name: lost.get_extra_info(name) for name in _EXTRA_INFO}
         if (wire := lost.get_extra_info("socket")) is not None:
-            # aiohttp sets options, which a closed socket refuses.
+            # aiohttp sets socket options, which fails on a closed socket. So use a
+            # stub.
             wire = SimpleNamespace(family=wire.family, setsockopt=lambda *_: None)
         super().__init__(known | {"peername": peername, "socket": wire})
         # None once it is closed.
@@ -68,18 +69,22 @@ class DiscardingTransport(asyncio.Transport):
 
 
 class HalfClosingTls(ssl.SSLObject):
-    """Hides the client's ``close_notify`` from the loop, which would close at once."""
+    """Hides the client's ``close_notify`` from the event loop.
+
+    The loop would otherwise close the connection at once.
+    """
 
     on_close_notify: Callable[[], None] | None = None
     _sslobj: Any
-    # The loop calls these for each request. Skip the base class's wrappers, which only
-    # delegate.
+    # The event loop calls these methods for each request. Bypass the base class's
+    # wrappers, which only delegate to ``_sslobj``.
     write: Any = property(attrgetter("_sslobj.write"))
     pending: Any = property(attrgetter("_sslobj.pending"))
 
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
         """Like ``SSLObject.read``, but report the end of the input as "no data yet"."""
-        # The loop asks for 256 KiB, which malloc would map and unmap for each request.
+        # The event loop asks for 256 KiB, which malloc would map and unmap for each
+        # request. So read at most one TLS record.
         data: bytes = (
             self._sslobj.read(_RECORD_BYTES if len > _RECORD_BYTES else len)
             if buffer is None
@@ -98,7 +103,7 @@ def allow_half_close(
 
     ``end_input`` is a method of the connection, and is held weakly. A strong reference
     would form a cycle, which keeps the TLS buffers until a full garbage collection, or
-    for ever if frozen.
+    for ever after ``gc.freeze``.
     """
     weak_end_input = WeakMethod(end_input)
 

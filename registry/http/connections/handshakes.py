@@ -1,13 +1,13 @@
 """Decides whose TLS handshake begins next.
 
 A health probe must not wait behind a flood of clients, or the platform would take the
-replica out of service. The request arrives only after the handshake, so probers are
-recognized by their earlier probes, and have a queue of their own. Operators' commands
-use that queue, too.
+replica out of service. But the request arrives only after the handshake. So a client
+that has sent a probe before is remembered as a prober, and gets a priority queue.
+Operators' commands also use that queue.
 
-Running handshakes must finish before many more begin. If they do not finish, the
-clients are giving up or are short of CPU themselves, and more handshakes would only
-waste more work.
+Only a limited number of handshakes may be in progress. If those do not finish, the
+clients are giving up or are short of CPU themselves, and beginning more handshakes
+would only waste more work.
 """
 
 from collections.abc import Callable
@@ -22,8 +22,9 @@ from registry.support.outbound.client_tls import OPERATOR_ALPN
 RECORD_HEADER_BYTES = 5
 MAX_PROBERS = 256
 _OPERATOR = OPERATOR_ALPN.encode()
-# No handshake begins while this many from the last LONG_WAIT_S are unfinished. Older
-# ones do not count, so stalled clients can slow the queue down, but not stop it.
+# No handshake begins while this many handshakes that began within the last LONG_WAIT_S
+# are unfinished. Older handshakes do not count, so stalled clients can slow the queue
+# down, but not stop it.
 MAX_UNFINISHED = 32
 
 # A client's address, and the record header of its ClientHello. The length in that
@@ -34,9 +35,9 @@ Client = tuple[str, bytes]
 def is_probe(request: bytes) -> bool:
     """True for a platform's health probe.
 
-    Our client library requests the same paths, but its thousands of clients would
-    displace the real probers. It is recognized by its Accept header, which every
-    release sends.
+    Our client library requests the same paths, but must not count: its thousands of
+    clients would displace the real probers. The library is recognized by its Accept
+    header, which all its releases send.
     """
     is_library = b"\r\nAccept: application/json\r\n" in request
     return request.startswith((b"GET /health", b"GET /ready")) and not is_library

@@ -3,14 +3,15 @@
 A load balancer chooses a replica only for a new connection. So after a rolling restart,
 the replica that restarted last would get no clients back.
 
-Each second, a replica ends its oldest connections, and a busy leader or read replica
-ends younger ones, too. A connection ends after its next response, which says
-``Connection: close``. So no request fails. Only a few connections end each second,
-because each costs a handshake: clients that connected at the same time do not reconnect
-at the same time.
+Each second, a replica ends some of its oldest connections. A busy leader or read
+replica also ends younger connections. A connection ends after its next response, which
+says ``Connection: close``, so no request fails. Only a few connections end each second,
+because each reconnect costs a handshake. That also spreads out the reconnects of
+clients that connected at the same time.
 
-Envoy counts the end of an xDS stream as a failure, and people alert on that. So such a
-stream ends only if it was opened while its client could not choose among all members.
+Envoy counts the end of an xDS stream as a failure, and operators have alerts for that.
+So an xDS stream is ended only if a member was missing when the stream was opened, which
+limited its client's choice.
 """
 
 import asyncio
@@ -29,16 +30,20 @@ CHECK_EVERY_S = 1.0
 # connections per check. So most clients that connected together have moved after ten
 # minutes.
 MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
-# A busy leader ends up to SHED_AT_ONCE more connections per check, if they are older
-# than BUSY_AGE_S. These bounds keep the cost low if the clients cannot go elsewhere.
+# A busy leader or read replica ends up to SHED_AT_ONCE more connections per check, if
+# they are older than BUSY_AGE_S. These limits keep the cost low if the clients have no
+# other replica to go to.
 BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
-# A replica is busy while its event loop uses this share of a core, on a moving average.
-# The weight of the newest check is small, so that a start or a burst does not count.
+# A replica counts as busy while its event loop uses at least BUSY_CORES of a core, as a
+# moving average. The newest measurement has a small weight, so that startup or a short
+# burst does not count.
 BUSY_CORES, NEWEST_WEIGHT = 0.7, 1 / 20
-# A member that has returned gets new clients after at most this time.
+# After a member has returned, load balancers are assumed to need up to this long to
+# send it clients again.
 RETURNS_WITHIN_S = 60.0
 
-# For each connection, the function that ends it, and when it was opened. Oldest first.
+# Maps the function that ends a connection to the time at which the connection was
+# opened. Oldest first.
 Opened = dict[Callable[[], None], float]
 
 
@@ -60,8 +65,8 @@ class Lifetimes:
         self._view, self._counters, self._overload = view, counters, overload
         self._now_s, self._cpu_s = now_s, cpu_s
         self.connections: Opened = {}
-        # These are never ended for load, only for age, because a new stream must be
-        # sent all resources again.
+        # xDS streams are ended only for their age, never for load, because a new stream
+        # must be sent all resources again.
         self.xds_streams: Opened = {}
         self._checked = now_s(), cpu_s()
         self._cores = 0.0
@@ -69,7 +74,7 @@ class Lifetimes:
         self._missing_s = -inf
 
     def headers(self) -> dict[str, str]:
-        """Return the header that asks the library to prefer another replica, if any."""
+        """If this replica is busy, return a header that asks clients to move."""
         return {BUSY_HEADER: "1"} if self._cores >= BUSY_CORES else {}
 
     async def run(self) -> None:

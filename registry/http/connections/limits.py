@@ -1,7 +1,8 @@
 """Limits the number of connections to a replica's HTTP port, and closes them.
 
-A connection's user is known only after its first request, so the limit cannot refuse
-the heaviest user. Instead, a new connection replaces one of that user's connections.
+The user of a connection is known only after its first request, so a new connection
+cannot be refused because of its user. Instead, at the limit, a new connection replaces
+one of the connections of the user that has the most.
 """
 
 import asyncio
@@ -22,9 +23,11 @@ from registry.limits.budgets.holdings import Holdings
 from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
 
-# How many times a connection is checked within the stuck timeout.
+# A connection is closed as stuck if its client has read nothing in this many checks in
+# a row. The checks are spread over the timeout ``stuck_s``.
 CHECKS_PER_LIMIT = 3
-# Connections that are checked in one turn of the event loop: each takes a system call.
+# How many connections are checked per iteration of the event loop. Each check takes a
+# system call.
 CHECKED_AT_ONCE = 200
 # Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
@@ -33,9 +36,11 @@ NEARLY_ALL = 0.9
 # send those clients to the next replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
-# A user with at most this many connections never loses one to make room.
+# A user with at most this many connections never has one closed to make room for a new
+# connection.
 FEW_CONNECTIONS = 8
-# The size of the sample from which the longest-idle connection is chosen.
+# To make room, this many of a user's connections are compared, and the longest-idle one
+# is closed.
 COMPARED = 32
 # Many connections serve only one request. Only those that last this long get an idle
 # timer, and count towards their user's share.
@@ -43,8 +48,8 @@ YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
 # During shutdown, how often to check whether clients still hold connections.
 LOOK_EVERY_S = 0.05
-# If a connection is opened during shutdown, expect more for this long: a proxy has not
-# noticed yet that this replica is unready.
+# If a connection is opened during shutdown, a proxy has not yet noticed that this
+# replica is unready. Then keep waiting this long for further connections.
 MORE_FOLLOW_S = 0.5
 # How long a client may take to close a connection that we have closed.
 CLIENT_CLOSES_WITHIN_S = 1.0
@@ -62,7 +67,7 @@ class Closable(Protocol):
 
     @property
     def idle_since_s(self) -> float:
-        """When it became idle, on the loop's clock. Infinite during a request."""
+        """When the connection became idle, on the loop's clock; inf if it is busy."""
 
     def cut_off(self) -> None:
         """Abort the connection."""
@@ -74,14 +79,15 @@ class Connection(asyncio.Protocol):
     transport: asyncio.Transport
     # True once the connection accepts no further request.
     is_stopped = False
-    # The socket has gone, but requests that arrived are still carried out.
+    # True if the socket has gone, but the requests that arrived are still being carried
+    # out.
     is_lost = False
     remote = ""
     # None until a request identifies the user. Until then, the connection is counted
     # under its address.
     user: str | None = None
-    # The table that counts this connection. None for the first YOUNG_S, and once
-    # closed.
+    # The table that counts this connection for its user. None while the connection is
+    # younger than YOUNG_S, and after it has closed.
     held: Holdings[Closable] | None = None
     # None without TLS.
     handshake: Handshake | None = None
@@ -139,10 +145,10 @@ class Connection(asyncio.Protocol):
     def is_stuck(self) -> bool:
         """Run one check. True if the client has read nothing in the last few checks.
 
-        It counts checks, not time, so that a process that was paused disconnects no
-        client when it resumes. The number of unsent bytes may stay the same while the
-        client reads, because a long response refills the buffer as soon as there is
-        room.
+        This counts checks instead of seconds, so that a replica that was paused does
+        not disconnect its clients when it resumes. Acknowledged bytes also count as
+        progress. The number of unsent bytes alone may stay the same while the client
+        reads, because a long response refills the buffer as soon as there is room.
         """
         if self.is_lost:
             return False
@@ -170,8 +176,8 @@ class RefusedConnection(asyncio.Protocol):
 class PendingConnection(asyncio.Protocol):
     """A connection whose TLS handshake is not finished, and may never be.
 
-    A failed handshake is not reported, so this object must disappear with its last
-    reference.
+    The event loop does not report a failed handshake. So ``Connections`` holds this
+    object only weakly, and no reference cycle may keep it alive.
     """
 
     def __init__(
@@ -235,7 +241,7 @@ class Connections:
 
     @property
     def use(self) -> tuple[int, int]:
-        """(used, maximum) for the limit that is closest: open files or memory."""
+        """(used, maximum) of the limit that is nearest: open files or memory."""
         by_files = len(self._open) + len(self._pending), self._max_connections
         by_memory = len(self._open), self._fitting
         return max(by_files, by_memory, key=lambda use: use[0] / use[1])
@@ -251,15 +257,15 @@ class Connections:
     ) -> PendingConnection | RefusedConnection:
         """Return the protocol of a new connection.
 
-        At the limit, it replaces a connection of the user with the most connections. If
-        no user has many, a few new connections get one response each, and the rest are
-        closed at once. Pending connections count, too, because many are accepted before
-        the first is ready.
+        At the limit, the new connection replaces a connection of the user with the most
+        connections. If no user has many, a few new connections get one response each,
+        and the rest are closed at once. Connections that are still in their handshake
+        count towards the limit, because many can be accepted before the first is ready.
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
-        # A closed connection still counts for a few more loop turns. A flood of
-        # handshakes has no user yet, and must not displace users with fewer
-        # connections.
+        # A closed connection still counts for a few iterations of the event loop, so
+        # the count can exceed the limit. Pending handshakes have no user yet. A flood
+        # of them may displace only a user with more than half as many connections.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -271,7 +277,8 @@ class Connections:
 
         def ready(pending: PendingConnection) -> Connection | RefusedConnection:
             self._pending.discard(pending)
-            if self._is_stopping:  # ``begin_stop`` would not close it.
+            # ``begin_stop`` has already run, and would miss this connection.
+            if self._is_stopping:
                 return RefusedConnection()
             connection = make()
             if is_spare:
@@ -299,7 +306,10 @@ class Connections:
             connection.close_when_idle()
 
     def shed(self, fitting: int) -> Iterator[None]:
-        """Close the heaviest users' connections, in steps, until ``fitting`` remain."""
+        """Close connections of the heaviest users until only ``fitting`` remain.
+
+        Yields after each connection, so that the caller can pause.
+        """
         self._fitting = max(1, fitting)
         for _ in range(len(self._open) - fitting):
             if not self._close_one():
@@ -309,7 +319,8 @@ class Connections:
     def _close_one(self, light: int = 0) -> bool:
         """Close one of the heaviest user's connections.
 
-        Return False if no user holds more than ``light`` and FEW_CONNECTIONS.
+        Close nothing and return False if that user has at most ``light`` or
+        FEW_CONNECTIONS connections, whichever is greater.
         """
         self._track_young()
         user = self.held.heaviest()
@@ -353,16 +364,16 @@ class Connections:
             self._loop.call_soon(self._cut_off_stuck, left)
 
     def end_soon(self) -> None:
-        """Close each connection after its next response, new ones as well."""
+        """Close each connection after its next response, including future ones."""
         self._are_ending = True
         for connection in list(self._open):
             connection.end_soon()
 
     async def clients_gone(self, *, until_s: float, hurry: asyncio.Event | None) -> int:
-        """Wait until clients have left and open no connections. Return how many remain.
+        """Wait until all clients have disconnected, and no new ones arrive.
 
-        The wait ends early at ``until_s`` on the loop's clock, or when ``hurry`` is
-        set.
+        Returns the number of connections that remain. The wait ends early at
+        ``until_s`` on the loop's clock, or when ``hurry`` is set.
         """
         loop = self._loop
         if (kept := self._kept()) and loop.time() < until_s:
@@ -382,7 +393,7 @@ class Connections:
         return len(self._pending) + sum([c.is_kept for c in self._open])
 
     def begin_stop(self, *, stuck_s: float) -> None:
-        """Close idle and pending connections, and wait less long for stuck clients."""
+        """Close idle and pending connections, and shorten the stuck timeout."""
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()
         for connection in list(self._open):

@@ -6,8 +6,8 @@ connection. Clients get the rest.
 
     all = RESERVED_DESCRIPTORS + for_checks + connections_allowed
 
-A replica that serves DNS or xDS takes ``for_dns`` and ``for_xds`` out of the
-connections.
+If a replica serves DNS or xDS, their shares (``for_dns`` and ``for_xds``) are
+subtracted from ``connections_allowed``.
 """
 
 import resource
@@ -19,13 +19,15 @@ Limit = tuple[int, int]
 # Linux's default maximum (fs.nr_open). It is used if the limit is "unlimited".
 MAX_DESCRIPTORS = 1_048_576
 RESERVED_DESCRIPTORS = 256
-# The most descriptors for health checks. ``node/health_checks.py`` divides them up.
+# The maximum number of descriptors for health checks. ``node/health_checks.py`` divides
+# them up.
 MAX_FOR_CHECKS = 4_096
 MAX_FOR_DNS = 256
 MAX_FOR_XDS = 4_096
 LEAST_CONNECTIONS = 64
-# The descriptors that a replica needs without any clients, while it writes a snapshot.
-# If the limit is barely higher, clients get fewer than LEAST_CONNECTIONS.
+# The number of descriptors that a replica needs without any clients, while it writes a
+# snapshot. If the process's limit is barely above this, clients get fewer than
+# LEAST_CONNECTIONS.
 OWN_DESCRIPTORS = 64
 
 

@@ -2,9 +2,11 @@
 
 Clients and load balancers try their next address after a closed connection, but treat a
 400 as final. So the 400 that says to use https is sent only if trying another address
-cannot help. It can help while another replica has no TLS yet. It can also help our own
-programs and Eureka clients, which may know both an http and an https address of each
-replica.
+cannot help. In two cases it can help, and the connection is just closed:
+
+- another replica has no TLS yet;
+- the client is one of our own programs or a Eureka client, which may know both an http
+  and an https address of each replica.
 """
 
 import re
@@ -13,15 +15,15 @@ MAX_HEADERS_BYTES = 32 * 1024
 END_OF_HEADERS = b"\r\n\r\n"
 
 _METHODS = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH ", b"DELETE ", b"OPTIONS ")
-# Our library has no User-Agent of its own, but every release sends one of these Accept
-# types.
+# Matches the requests of clients that may also know an https address. Our library has
+# no User-Agent of its own, but all its releases send one of these Accept types.
 _MAY_KNOW_HTTPS = re.compile(
     rb"\A\w+ /eureka/"
     rb"|\r\n(accept: (application/json|text/event-stream)\r\n|user-agent: registry-)",
     re.IGNORECASE,
 )
-# Not JSON: the earlier registry's Rust client panics at JSON without a `service_id`,
-# but returns an error for other text.
+# The body is not JSON, because the Rust client of the earlier registry panics on JSON
+# without a `service_id`. For other text it returns an error.
 _BODY = (
     b"This port of the service registry uses TLS. Use https:// instead of http://.\n"
 )

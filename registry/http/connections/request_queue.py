@@ -3,7 +3,7 @@
 Each priority's share of the event loop decides the order in which clients notice an
 overload: listings are refused first, then registrations. Discovery and heartbeats only
 become slower. The fast path answers within microseconds and has a queue of its own
-(`fast/fast_path.py`); its registrations wait here, too.
+(`fast/fast_path.py`). Only its registrations use the queues here.
 """
 
 from collections.abc import Awaitable, Mapping
@@ -21,14 +21,14 @@ from registry.telemetry.counters import Counters
 
 
 class Priority(Enum):
-    """How a request fares under overload. The value is a label of a metric."""
+    """A request's priority under overload. The value is used as a metric label."""
 
-    # Discovery, heartbeats, probes, and all that operators need.
+    # Discovery, heartbeats, probes, and the requests of operators.
     FIRST = "urgent"
-    # New streams, and blocking queries that a change has woken. They arrive by the
-    # thousand, and would retry at once if they were refused.
+    # New streams, and blocking queries that a change has woken. They are never refused:
+    # they arrive by the thousand, and would retry at once.
     WATCH = "watch"
-    # Picks and reports: one request may hold hundreds.
+    # Picks and reports. One request may contain hundreds of them.
     BATCH = "batch"
     REGISTRATION = "registration"
     # Requests to acquire a lock. Renewals and releases have priority FIRST.
@@ -37,7 +37,8 @@ class Priority(Enum):
     COSTLY = "costly"
 
 
-# With all shares used up, a turn of the loop takes some milliseconds.
+# Each priority's share of the event loop. Even if all shares are used up, one iteration
+# of the loop takes only a few milliseconds.
 SHARES: dict[Priority, Share] = {
     Priority.FIRST: Share(8, 1, inf),
     Priority.WATCH: Share(4, 1, inf),
@@ -79,7 +80,7 @@ class RequestQueues:
         return self._of[priority]
 
     def enter(self, request: web.Request, priority: Priority) -> Awaitable[None] | None:
-        """Return None if a request may start now, or else an awaitable for its turn."""
+        """Return None if a request may start now, or else an awaitable to wait on."""
         queue = self._of[priority]
         if queue.enter():
             return None

@@ -14,7 +14,8 @@ from contextlib import suppress
 LINGER_S = 2.0
 # The offset of ``tcpi_bytes_acked`` in Linux's ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
-# The offsets of tcpi_retransmits plus tcpi_probes, and of tcpi_last_ack_recv.
+# The offsets in ``tcp_info`` of the adjacent tcpi_retransmits and tcpi_probes, and of
+# tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
 # The offset of tcpi_unacked. For a listener, it counts the unaccepted connections.
 _UNACKED = slice(24, 28)
@@ -72,7 +73,7 @@ def is_broken(transport: asyncio.BaseTransport) -> bool:
 
 
 def has_hung_up(transport: asyncio.BaseTransport) -> bool:
-    """Like ``is_broken``. On Linux, it also sees a close behind unread bytes."""
+    """Like ``is_broken``, but on Linux also detect a close behind unread bytes."""
     if is_broken(transport):
         return True
     poll = select.poll()
@@ -90,7 +91,7 @@ def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
 def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
     """Stop or resume the autotuning of the receive buffer. Needs Linux 5.15.
 
-    Setting SO_RCVBUF would stop it for good, and cap the buffer at
+    Setting SO_RCVBUF instead would stop autotuning for good, and cap the buffer at
     ``net.core.rmem_max``.
     """
     if sys.platform == "linux":

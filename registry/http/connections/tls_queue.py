@@ -1,13 +1,14 @@
-"""TLS handshakes wait in a queue: one begins in each turn of the event loop.
+"""Queues TLS handshakes, so that one begins per iteration of the event loop.
 
     connected --first bytes--> queue --its turn--> the loop's own TLS protocol
               --a plain HTTP request--> refused
 
 A handshake takes milliseconds of processor time, and thousands of clients can ask for
 one in the same moment. Running them all at once would delay the leader's heartbeats to
-its followers. A client enters the queue with its first bytes, as silent connections
-cost nothing. It leaves the queue when it disconnects, or clients that reconnect again
-and again would fill it. `handshakes.py` says whose turn it is.
+its followers. A client enters the queue only when its first bytes arrive, because a
+silent connection costs no processor time. It leaves the queue when it disconnects.
+Otherwise clients that keep reconnecting would fill the queue. `handshakes.py` decides
+which client goes next.
 """
 
 import asyncio
@@ -35,9 +36,9 @@ MakeTls = Callable[[asyncio.Transport, Handshake], asyncio.BufferedProtocol]
 class QueuedHandshake(asyncio.Protocol):
     """A connection before its handshake.
 
-    It is aborted if its client sends nothing in time. Until the first bytes arrive, it
-    can also be closed to make room (``Closable``). If they are a plain HTTP request,
-    both remain true.
+    Until its first TLS bytes arrive, the connection is aborted after a timeout, and can
+    be closed to make room (``Closable``). Both also apply to a connection that has sent
+    a plain HTTP request.
     """
 
     def __init__(
@@ -49,7 +50,7 @@ class QueuedHandshake(asyncio.Protocol):
         within_s: float,
         all_have_tls: Callable[[], bool] = lambda: True,
     ) -> None:
-        """``all_have_tls`` tells if every other replica is known to use TLS."""
+        """``all_have_tls`` returns True if all other replicas are known to use TLS."""
         self._all_have_tls = all_have_tls
         self._held = held
         self.remote, self.idle_since_s = "", 0.0
@@ -146,8 +147,9 @@ class QueuedHandshake(asyncio.Protocol):
             return
         transport.pause_reading()
         protocol = self._make_tls(transport, self._queues.begin(self._client))
-        # After a failed handshake, a traceback keeps this object alive. Drop the
-        # reference, or the connection would still count towards the limit.
+        # After a failed handshake, a traceback keeps this object alive. So drop
+        # ``_make_tls``, which refers to the pending connection. Otherwise that
+        # connection would still count towards the limit.
         self._make_tls = None
         release_pages(protocol)
         transport.set_protocol(protocol)

@@ -4,14 +4,15 @@
          --no room--> waits --some in each turn--> starts
                             --waited too long--> Overloaded
 
-Raft runs on the same loop, and followers start an election after a few tenths of a
-second of silence. So a turn must stay short, however many clients there are. Waiting
-costs nothing, while a refused client sends its request again at once.
+A turn is one iteration of the event loop. Raft runs on the same loop, and followers
+start an election after a few tenths of a second of silence. So a turn must stay short,
+however many clients there are. Excess work is queued instead of refused: waiting costs
+nothing, while a refused client sends its request again at once.
 
-A short queue is first come, first served. In a long one, the oldest client is about to
-give up. Serving it first would waste all work, and the queue would never get shorter.
-So a long queue serves the newest first (adaptive LIFO). Some starts still go to the
-oldest, so that a patient client gets its turn.
+A short queue is first come, first served. In a long queue, the oldest client is about
+to give up. Serving the oldest first would waste the work, and the queue would never get
+shorter. So a long queue serves the newest first (adaptive LIFO). Now and then it still
+serves the oldest, so that a patient client is not starved.
 """
 
 import asyncio
@@ -23,22 +24,27 @@ from registry.errors import Overloaded
 from registry.limits.overload import LONG_WAIT_S
 from registry.ports import Clock
 
-# The most refusals in one turn, because a refusal takes time, too.
+# The maximum number of waiters refused per iteration of the event loop, because a
+# refusal also takes time.
 MAX_REFUSED_PER_TURN = 16
-# How often a queue that is held back checks whether it may continue.
+# How often a queue checks whether it may continue, while ``is_held_back`` pauses it.
 HELD_BACK_S = 0.005
 
 
 class Share(NamedTuple):
-    """A share of the event loop: ``starts`` pieces of work in every ``turns`` turns."""
+    """A share of the event loop.
+
+    At most ``starts`` pieces of work may begin in each period. A period is ``turns``
+    iterations of the loop.
+    """
 
     starts: int
     turns: int
     # Work that has waited this long is refused.
     max_wait_s: float
-    # The fraction of a start that a small piece of work costs, if it need not wait.
+    # A small piece of work that need not wait counts as this fraction of one start.
     small_costs: float = 1
-    # In a long queue, every n-th start goes to the oldest waiter.
+    # In a long queue, one in this many starts goes to the oldest waiter.
     oldest_every: int = 4
 
 
@@ -56,12 +62,13 @@ class TurnQueue:
         self._clock = clock
         self._share = share
         self._on_refused = on_refused
-        # The number of starts that are left in this period.
+        # How many more pieces of work may start in the current period.
         self.room: float = share.starts
-        # The turns until the next period, or 0 if none is scheduled.
+        # The number of loop iterations until the next period, or 0 if no period is
+        # scheduled.
         self._turns_left = 0
         self._starts = 0
-        # While this returns True, no new period begins.
+        # While this returns True, the queue is paused: ``room`` is not refilled.
         self.is_held_back: Callable[[], bool] = bool
         # Each piece of waiting work, with the time of its arrival.
         self._waiting: OrderedDict[asyncio.Future[None] | Callable[[], None], float] = (
@@ -96,14 +103,15 @@ class TurnQueue:
         self._schedule()
         return waiter
 
-    # ``renew`` and ``call`` are for work so short that one callback per turn would be a
-    # measurable overhead. Such work subtracts its own cost from ``room``.
+    # ``renew`` and ``call`` are for work so short that scheduling a callback in each
+    # loop iteration would be a measurable overhead. Such work subtracts its own cost
+    # from ``room``.
 
     def renew(self) -> bool:
-        """Begin a new period if none is scheduled; return whether there is room again.
+        """Refill ``room`` unless a refill is scheduled. Return True if refilled.
 
-        Call it when ``room`` is used up. As the loop may not have turned since, up to
-        twice the share can start in one turn.
+        Call this when ``room`` is used up. The event loop may still be in the same
+        iteration, so up to twice the share can start in one iteration.
         """
         if self._turns_left:
             return False

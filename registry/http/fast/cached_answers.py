@@ -3,15 +3,16 @@
     target, token, varying headers --> a permitted read --> its source's bytes
 
 Many reads share the bytes of one ``Source``. The bytes are rendered once for each
-version of the source, and kept in parts, without the parts that change with time:
+version of the source, and kept in parts. The contact headers and the date change with
+time, so they are added when a response is sent:
 
     top | leader contact headers | other headers | date | body
 
-A "period" is a second in which the contact with the leader stays the same. All
-responses in a period share the contact headers and the date. The first responses of a
-period are also kept whole, so the parts need no joining for a service that is read all
-the time. A replica whose responses need a staleness warning (invariant I10) has no
-period, and serves nothing from this cache.
+A "period" is a span of at most one second in which the date and the leader contact
+headers stay the same. The first responses of a period are also kept fully joined until
+the period ends, which saves work for a service that is read all the time. A replica
+whose responses need a staleness warning (invariant I10) has no period, and serves
+nothing from this cache.
 """
 
 from collections.abc import Callable, Hashable
@@ -36,18 +37,20 @@ from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 from registry.limits.budgets.cache import Cache
 
-# How often to check whether the period has ended. It is also checked when its end is
-# due. The check needs the view of the cluster, which is costly. Only the responses that
-# run the check are timed for the metrics.
+# How often to check whether the current period (see the module's docstring) has ended.
+# It is also checked at its expected end. The check needs the view of the cluster, which
+# is costly. Only the responses that run the check are timed for the latency metrics.
 CHECK_EVERY_S = 0.05
-# Rendering is charged to the turn's budget as one cached response per this much time.
+# The time that one cached response takes. Rendering time is divided by this, and
+# charged to the fast path's budget, which is counted in cached responses.
 ANSWER_S = 0.000_02
 # The precision of the header with the time since the last contact with the leader. The
 # age at which responses need a staleness warning is a multiple of this step.
 CONTACT_STEP_MS = 200
-# The cache sizes. The oldest entries are evicted first; their handler then runs again.
-# A response shares its body with the protocol's own cache, but the body is counted
-# here, too, as the response may outlive that cache's entry.
+# The size limits of the caches of requests and of responses. The oldest entries are
+# evicted first; their handler then runs again. A response shares its body with the
+# protocol's own cache, but the body is also counted here, because the response may
+# outlive that cache's entry.
 MAX_READS_BYTES = 64 * 1024 * 1024
 MAX_ANSWERS_BYTES = 256 * 1024 * 1024
 # The cache sizes above apply to a catalog of this size. A smaller catalog gets a
@@ -57,11 +60,12 @@ FULL_SERVICES, FULL_INSTANCES = 10_000, 50_000
 LEAST_READS_SHARE, LEAST_ANSWERS_SHARE = 1 / 2, 1 / 4
 # The approximate overhead of a cache entry, in addition to its strings.
 READ_BYTES, ANSWER_BYTES = 800, 2_500
-# The approximate bytes that a source needs per byte of the request target, which may
-# name a thousand tags.
+# The estimated memory of a ``Source`` per byte of the request target. A target can be
+# long: it may name a thousand tags.
 TARGET_COST = 10
-# The budget for the whole responses of a period, and a surcharge on each. The surcharge
-# keeps them so few that freeing them at the end of a period causes no latency spike.
+# The memory limit for the fully joined responses of one period, and an extra charge per
+# response. The charge keeps their number so low that freeing them at the end of a
+# period causes no latency spike.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
 # Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
 # that read.
@@ -72,7 +76,8 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     # None once the entry has been evicted.
     source: Source | None
     source_bytes: int
-    # The reads that have recorded a caller's lookup at this version.
+    # The cached reads that have recorded a caller's lookup since the version last
+    # changed.
     noted: set[_Read]
     # The version of the rendered parts below; None if they are not valid.
     version: Hashable = None
@@ -142,8 +147,9 @@ class CachedAnswers:
     ) -> None:
         """Cache a read. It must have been authorized under the current tokens.
 
-        ``identity`` is what the connection itself proves about the client, such as its
-        certificate. ``reply`` is the handler's response, which must have a source.
+        ``identity`` describes how the connection itself authenticates the client, such
+        as by a certificate. ``reply`` is the handler's response, which must have a
+        source.
         """
         source, body = reply.source, reply.body
         if source is None or not isinstance(body, bytes):
@@ -160,7 +166,9 @@ class CachedAnswers:
             answer.source = source  # The former source may no longer be valid.
             if len(body) > answer.body_bytes:
                 self._resize(answer, source, len(body))
-        if source.barrier is not None:  # Its latency would include the wait.
+        # The latency of such a read would include the wait for the barrier, so do not
+        # time it.
+        if source.barrier is not None:
             identity, is_timed = identity + _AFTER_BARRIER, False
         key = (sent.target, sent.head.variant, identity)
         if grant is None:
@@ -200,8 +208,9 @@ class CachedAnswers:
     ) -> bytes | None:
         """Return the cached response to a GET, or None if the handler must run.
 
-        ``now_s`` is the event loop's time. Only a new request counts towards a rate
-        limit, and is recorded as a lookup from ``address``.
+        ``now_s`` is the event loop's time. ``is_new`` is False for a blocking query
+        that was woken. Only a new request counts towards a rate limit, and is recorded
+        as a lookup from ``address``.
         """
         head = sent.head
         read = self._reads.get((sent.target, head.variant, identity))
@@ -226,7 +235,8 @@ class CachedAnswers:
             data = self._assemble(answer, source, version)
             if not data:
                 if limit is not None:
-                    limit.take_back()  # The guard will count it.
+                    # The guard will count this request towards the rate limit.
+                    limit.take_back()
                 return None
         caller = address if head.known_as is None else head.known_as
         if caller not in read.noted and is_new:
@@ -255,7 +265,8 @@ class CachedAnswers:
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
-        if not read.noted:  # The first hit in this round of ``Lookups``.
+        # This is the read's first cache hit since its recorded callers were cleared.
+        if not read.noted:
             self._gate.used.add(read.entry_ids)
             lookups.remember(read.answer.noted, read)
         lookups.remember(read.noted, caller)
@@ -326,13 +337,15 @@ class CachedAnswers:
         if headers != answer.headers:
             answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
-            # Record these lookups again: their result may be empty now.
+            # The service may have no instances now, so the next lookup of each caller
+            # must be recorded again.
             while answer.noted:
                 answer.noted.pop().noted.clear()
         answer.version, answer.whole = version, b""
 
     def _resize(self, answer: _Answer, source: Source, body_bytes: int) -> None:
-        self._answers.touch(source.key)  # Otherwise its growth could evict it.
+        # Mark the entry as newest. Otherwise its own growth could evict it.
+        self._answers.touch(source.key)
         self._answers.resize(source.key, answer.source_bytes + body_bytes)
 
     def _check(self, now_s: float) -> None:
@@ -340,7 +353,8 @@ class CachedAnswers:
         schema = context.catalog.rules.schema
         if view.cluster_id != self._cluster_id or schema != self._schema:
             if self._cluster_id not in ("", view.cluster_id):
-                self._reads.clear()  # The indexes in their targets mean nothing now.
+                # The log indexes in the cached URLs belong to the former cluster.
+                self._reads.clear()
             for answer in self._answers.values():
                 answer.version, answer.whole = None, b""
             self._cluster_id, self._schema = view.cluster_id, schema

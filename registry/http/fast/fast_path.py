@@ -1,18 +1,18 @@
-"""Answers plain requests without aiohttp, for each route that ``is_fast``.
+"""Answers simple ("plain") requests without aiohttp, for each route that ``is_fast``.
 
     a GET that was answered before --> its barrier, if it has one --> cached bytes
     any other request --> queue --> guard --> the route's handler --> bytes
                                       ^                  \\--> Held: it waits, without
                                       \\---- a change <-------/      a task
 
-These are the same queues, guard and handlers as in aiohttp (`app.py`). The handlers of
-one turn run in a row, and then their responses are sent: a system call between two of
-them would empty the processor's caches.
+These are the same queues, guard and handlers as in aiohttp (`app.py`). In each turn
+(iteration) of the event loop, all handlers run first, and then their responses are
+sent. A system call between two handlers would empty the processor's caches.
 
 Each response takes microseconds, but ten thousand of them would make a turn of the
-event loop so long that the followers start an election. So after a few hundred, a
-connection buffers what it receives, and a `TurnQueue` lets it continue in one of the
-next turns.
+event loop so long that the followers start an election. So after a few hundred
+responses in one turn, connections only buffer what they receive, and a `TurnQueue` lets
+them continue in later turns.
 """
 
 import asyncio
@@ -48,8 +48,8 @@ from registry.http.request import (
 from registry.http.warnings import NOTED
 from registry.support.private_apis.jobs import Job, Jobs
 
-# The budget of one turn, in cached responses: about 10 ms. The costs below use the same
-# unit.
+# The fast path's budget per iteration of the event loop, about 10 ms. The unit is the
+# cost of one cached response. The costs below use the same unit.
 SHARE = Share(512, 1, inf)
 # The cost of a read that needs its handler, or of a chunk that goes to aiohttp.
 HANDLER_COSTS = 8
@@ -61,15 +61,15 @@ BARRIER_COSTS = 2
 WRITE_COSTS, BODY_BYTES = 2, 64
 # A response costs 1 more for every SENT_BYTES.
 SENT_BYTES = 16 * 1024
-# A body up to this size costs only a fraction of a start in its queue, and skips the
-# queue for batches.
+# A request with a body up to this size counts only as a fraction of a request in its
+# priority's queue (``Share.small_costs``). It skips the queue of ``Priority.BATCH``.
 SMALL_BYTES = 1024
 
 
 class Answered(Client, Protocol):
     """The connection of a request in progress."""
 
-    # What the connection itself proves about the client, such as its certificate.
+    # How the connection itself authenticates the client, such as by a certificate.
     identity: str
     # None until a request identifies the user.
     user: str | None
@@ -85,7 +85,7 @@ class Answered(Client, Protocol):
         """Send a part of the response, and wait for room. Raises ConnectionError."""
 
     def close(self) -> None:
-        """End without a response."""
+        """Close the connection without a response."""
 
     def cut_off(self) -> None:
         """Abort the connection, and drop unsent data."""
@@ -114,9 +114,10 @@ class FastPath:
             context.metrics.register_settling(partial(route.settle, context.metrics))
 
     def end_in_turn(self, end: Callable[[], None]) -> None:
-        """Run one step of closing a connection as soon as the turn has room for it.
+        """Call ``end``, one step of closing a connection, when the loop has time.
 
-        Thousands of connections end at once when a proxy or a client machine stops.
+        Thousands of connections end at once when a proxy or a client machine stops, so
+        these steps count towards the fast path's budget.
         """
         if self.queue.room > 0 or self.queue.renew():
             self._end(end)
@@ -146,7 +147,7 @@ class FastPath:
     def begin(
         self, sent: Sent, connection: Answered, request: PlainRequest | None = None
     ) -> None:
-        """Run the handler in the next turn, and answer or close the connection."""
+        """Schedule the request's handler, which then answers or closes."""
         costs, barrier = WRITE_COSTS, None
         if sent.method == "GET":
             if request is None and not sent.body:
@@ -238,7 +239,9 @@ class FastPath:
             if isinstance(body, bytes) and len(body) < SENT_BYTES:
                 head = self._encoder.head(status, answer.headers, len(body))
                 self._unsent.append((connection, sent, head + body))
-            else:  # Encrypting it takes long, so it waits for room.
+            else:
+                # Encrypting a large body takes long, so wait until the budget allows
+                # it.
                 pieces = (body,) if isinstance(body, bytes) else body
                 head = self._encoder.head(status, answer.headers, sum(map(len, pieces)))
                 self.queue.call(partial(connection.answer, sent, head, pieces))
@@ -264,12 +267,13 @@ class FastPath:
         for connection, sent, data in unsent:
             try:
                 connection.answer(sent, data)
-            except Exception as defect:  # The others still get their responses.
+            except Exception as defect:
+                # Keep going, so that the other connections still get their responses.
                 unexpected(defect, sent.method, sent.target)
                 connection.close()
 
     def _turn(self, route: Route, sent: Sent) -> asyncio.Future[None] | None:
-        """Return the future on which a request waits in its queue, if it must."""
+        """Return a future to wait on if the request must queue, or else None."""
         is_small = len(sent.body) <= SMALL_BYTES
         if is_small and route.priority is _BATCH:
             return None

@@ -23,7 +23,7 @@ from registry.support.names.member_list import MEMBERS_HEADER
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS, MAX_TRACING = 46, 16
-# Beyond this size, the caches of parsed headers and requests are cleared.
+# When the caches of parsed headers and requests exceed this size, they are cleared.
 MAX_KNOWN_BYTES = 32 * 1024 * 1024
 # The approximate memory overhead of a cached header or query parameter, and of a cached
 # request.
@@ -42,8 +42,9 @@ _NEED_AIOHTTP = frozenset(
         "transfer-encoding",
     )
 )
-# Java's clients repeat these headers, and offer these protocols in each request. A
-# server may ignore such an offer (RFC 9110, 7.8), and aiohttp does.
+# Java's clients repeat the headers in _LISTS, and offer an upgrade to the protocols in
+# _IGNORED_UPGRADES in each request. A server may ignore such an offer (RFC 9110, 7.8),
+# and aiohttp does.
 _LISTS = ("accept-encoding", "connection")
 _IGNORED_UPGRADES = ("h2c", "TLS/1.2")
 # Wrappers of Go's client, such as Terraform's provider for Consul, send these headers
@@ -65,7 +66,8 @@ _TRACING = re.compile(
     r":[ -~]*+(?=\r\n|\Z)"
 ).sub
 _END_OF_HEAD = b"\r\n\r\n"
-# ``Borders`` hides these headers from a parser by replacing their last letter.
+# The headers that ``Borders`` may hide from aiohttp or httptools, by replacing the last
+# letter of the name.
 _HIDDEN = (*_FIRST_WINS, "upgrade")
 _NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).finditer
 _LONGEST_NAME = max(map(len, _HIDDEN))
@@ -75,8 +77,8 @@ class Parser(Evictable):
     """The parser that all connections share.
 
     It caches what clients repeat: header blocks, and whole requests without a body,
-    such as heartbeats and reads. For a request with a short body, it reuses everything
-    except the body, including the route.
+    such as heartbeats and reads. For a request with a short body, it reuses the parsed
+    request line, headers and route.
     """
 
     def __init__(self, varying: Iterable[str]) -> None:
@@ -157,7 +159,8 @@ class Parser(Evictable):
         is_forwarded = not names.isdisjoint(_FORWARDED)
         said = said_in(headers)
         origin = origin_in(headers) if is_forwarded else None
-        # All callers that name themselves share their cached reads.
+        # The cache key says only whether a caller gives a name, not which name. So all
+        # named callers share their cached reads.
         variant = ["observer" if said is None else "named" if said else ""]
         variant += [",".join(headers.getall(name, "\r")) for name in self._varying]
         head = Head(
@@ -173,7 +176,8 @@ class Parser(Evictable):
             known_as=said or origin,
             members_tag=headers.get(MEMBERS_HEADER),
         )
-        # Or a request could exceed MAX_TRACING tracing headers.
+        # Cache only headers that have no tracing header left. Otherwise a later request
+        # could pass with more than MAX_TRACING of them.
         if _TRACING("", text) == text:
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head
@@ -210,7 +214,8 @@ class Borders:
         self._parser: Any = httptools.HttpRequestParser(self)
         self._is_between = True
         self._is_in_head = False
-        # True after the first thing that two parsers could understand differently.
+        # True once the input has contained something that two parsers could understand
+        # differently. The request boundaries are uncertain from then on.
         self._is_lost = False
         # The headers from ``_FIRST_WINS`` that the current request has had so far.
         self._seen: set[str] = set()
@@ -232,7 +237,9 @@ class Borders:
                 continue
             self._follow(data[followed:last])
             name, followed = found[1].decode().lower(), last
-            if name == "upgrade":  # httptools would stop there, but aiohttp goes on.
+            # Hide this header from httptools, which would stop parsing at an upgrade.
+            # aiohttp does not stop.
+            if name == "upgrade":
                 self._follow(b"_")
                 followed += 1
             elif self._is_in_head and name in self._seen:

@@ -3,16 +3,16 @@
     a whole plain request for a fast route --> the fast path
     any other chunk --> aiohttp, whose objects are made only now
 
-The fast path takes the connection back when a plain request for a fast route arrives
-while aiohttp is idle. When the replica stops, aiohttp answers all but the requests in
-progress.
+A chunk is the data of one read, and `parser.py` defines a plain request. The fast path
+takes the connection back when a plain request for a fast route arrives while aiohttp is
+idle. When the replica stops, aiohttp answers all further requests.
 
 A client may stop sending, or close the connection, without waiting for responses.
-Requests that arrived whole are carried out all the same, and answered if it still
-reads. Only streams and blocking queries end with the input.
+Requests that arrived whole are carried out all the same, and answered if the client
+still reads. Only streams and blocking queries end with the input.
 
-The state is not stored, as that would cost time in each request. It is the first of
-these whose field is set:
+No variable holds the connection's state, as updating it would cost time in each
+request. The state is the first one in this table whose field is set:
 
     WATCHING        is_watching   a blocking query waits for a change
     ANSWERING       abandon       the fast path works on a request
@@ -47,7 +47,7 @@ chunks wait in ``_held``. These invariants hold between two callbacks of the loo
 4. ``_borders`` exists exactly while ``_aiohttp`` does.
 5. ``_is_paused`` is not set while aiohttp has the connection: aiohttp pauses itself.
 
-Until the connection is stopped or its transport closes, also these:
+These invariants also hold, until the connection is stopped or its transport closes:
 
 6. Chunks are held only while ``_is_busy`` or ``_is_paused``, so none is forgotten.
 7. ``_held_bytes`` is the size of the held chunks.
@@ -79,9 +79,10 @@ from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, F
 from registry.http.fast.parser import Borders
 from registry.http.request import ConnectionPeer, Sent
 
-# Reading pauses once this many bytes wait for their turn.
+# Reading pauses once this many received bytes are waiting to be processed.
 MAX_HELD_BYTES = 64 * 1024
-# After a response, aiohttp needs some turns of the loop until it waits for a request.
+# After a response, aiohttp needs a few iterations of the event loop to become idle. A
+# request waits at most this many for the fast path to take the connection back.
 MAX_TURNS = 4
 
 
@@ -95,9 +96,10 @@ class FastProtocol(Connection):
         self._loop = settings.loop
         self._aiohttp: ApiProtocol | None = None
         self._borders: Borders | None = None
-        # A request is in progress, or a chunk waits for its turn.
+        # True while a request is in progress, or received data waits to be processed.
         self._is_busy = False
-        # The write buffer is full, so no request is taken until the client reads.
+        # True while the write buffer is full. No request is taken until the client
+        # reads.
         self._is_paused = False
         # The future on which a stream waits until writing resumes.
         self._resumed: asyncio.Future[None] | None = None
@@ -114,9 +116,10 @@ class FastProtocol(Connection):
         # When it was opened, and when the last response was sent, in the loop's time.
         self._opened_s = self._loop.time()
         self._answered_s = -inf
-        # The next response announces that the connection will close.
+        # If True, the next response announces that the connection will close.
         self._is_ending = False
-        # When the input ended, if the cluster had no leader then.
+        # The time at which the client ended its input, if the cluster had no leader
+        # then.
         self._left_without_leader_s = -inf
         self.identity = ""
         self.user = None
@@ -198,11 +201,12 @@ class FastProtocol(Connection):
             self._pass_on(data)
 
     def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
-        """Send the response to the current request, then process the held chunks."""
+        """Send the current request's response, then process any buffered input."""
         self.abandon, transport = None, self.transport
         self._queue.room -= 1 + len(data) // SENT_BYTES
         self._answered_s = self._loop.time()
-        # The end of a stream has no ``data``. Its headers did not announce a close.
+        # ``data`` is empty at the end of a stream. The stream's headers are already
+        # sent, so it cannot announce a close.
         is_last = sent.head.closes or (
             self._is_ending and bool(data) and not self._has_more()
         )
@@ -248,7 +252,7 @@ class FastProtocol(Connection):
             self.transport.pause_reading()
 
     def _put_back(self, chunks: list[bytes]) -> None:
-        """Hold chunks at the front of the line, and process them in a later turn."""
+        """Put chunks at the front of the input buffer, to be processed later."""
         self._held = self._held or deque()
         self._held.extendleft(reversed(chunks))
         self._held_bytes += sum(map(len, chunks))
@@ -256,7 +260,7 @@ class FastProtocol(Connection):
         self._loop.call_soon(self._queue.call, self._release)
 
     def _release(self) -> None:
-        """Process the held chunks, until one has to wait again."""
+        """Process the buffered chunks, until one has to wait again."""
         if self.is_stopped or self.abandon is not None:
             return
         self._is_busy = False
@@ -328,7 +332,7 @@ class FastProtocol(Connection):
     def _take_back(self, aiohttp: ApiProtocol, data: bytes) -> bool:
         """Try to take the connection back from aiohttp, and return True on success.
 
-        Otherwise the chunk is passed to aiohttp, or held for a later turn.
+        Otherwise the chunk is passed to aiohttp, or buffered for another try.
         """
         assert self._borders is not None
         is_free = self._borders.is_at_border and not self._is_ending
@@ -374,7 +378,8 @@ class FastProtocol(Connection):
         if is_over or (is_idle and self._queue.room > 0):
             self._queue.room -= END_COSTS
             return False
-        stays_open = self.transport.can_write_eof()  # TLS closes in any case.
+        # A TLS transport closes at EOF, whatever we return.
+        stays_open = self.transport.can_write_eof()
         self.end_input()
         return stays_open
 
@@ -412,8 +417,8 @@ class FastProtocol(Connection):
     def _handle_loss(self, exc: Exception | None = None) -> None:
         """Finish a lost connection.
 
-        Until this runs, the queue also keeps the TLS buffers alive, which are slow to
-        free.
+        The queued call to this method also keeps the connection's TLS buffers alive.
+        They are slow to free, so freeing them is paced by the queue, too.
         """
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)

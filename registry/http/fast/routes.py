@@ -17,8 +17,8 @@ _Match = Callable[[str], re.Match[str] | None]
 class FastRoute:
     """A route, with counts of its responses since the last scrape.
 
-    The counts are plain numbers, which are cheaper than updating metrics (invariant
-    I3).
+    The counts are plain numbers, because updating the metrics for each request would be
+    too slow (invariant I3).
     """
 
     def __init__(self, route: Route, mount: Mount) -> None:

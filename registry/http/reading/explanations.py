@@ -1,7 +1,8 @@
 """Cleans the free text that explains why an instance ends, fails or is drained.
 
-Such a text is often a program's raw output, and refusing the request would leave a dead
-instance listed. So any content is accepted, cleaned and truncated, with a warning.
+Such a text is often a program's raw output. Refusing the request because of it would
+leave a dead instance listed. So any content is accepted, cleaned and truncated, with a
+warning.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Which hosts a service can have, and what a health check of it may request.
+"""Validates the host of an instance, and the endpoint of its health check.
 
 A host is anything that a client can put into a URL: a name (also with underscores, as
 in compose files), an IPv4 address, or an IPv6 address with or without brackets.

@@ -1,8 +1,9 @@
 """Parses a body as JSON, whatever program, shell or platform has written it.
 
-Any Unicode encoding is accepted, and a flat form (``name=shop&port=9000``), which is
-what ``curl -d`` and HTTP libraries send by default. For everything else the error names
-the mistake in plain words. It never repeats the body, since others can read refusals.
+It accepts any Unicode encoding, and also a flat form (``name=shop&port=9000``), which
+is what ``curl -d`` and HTTP libraries send by default. For everything else the error
+names the mistake in plain words. The error never quotes the body, since other clients
+can read it in `GET /refusals`.
 """
 
 import json
@@ -23,7 +24,8 @@ MAX_FORM_FIELDS = 100
 MAX_DEPTH = 64
 
 _FORM = re.compile(r"[A-Za-z_][\w.%+\[\]-]*=[^\r\n]*")
-# How bodies in other formats begin, and what to tell their senders.
+# Patterns for the beginning of bodies in other formats, each with the advice for the
+# error message.
 _OTHER_KINDS = (
     (r"\Z", "is empty: send a JSON object"),
     ("<", "is XML or HTML: send JSON"),

@@ -23,7 +23,8 @@ class KnownFields:
         self._known = frozenset(field.name for field in table)
         aliases = {alias: field.name for field in table for alias in field.aliases}
         self._names = Names(self._known, aliases)
-        # These words may also mean something else, so they only cause a warning.
+        # Words that may mean one of our fields, but may also mean something else. They
+        # are not accepted as that field, and only cause a "did you mean" warning.
         self._suggested = Names(self._known, other_words(table))
 
     def read[Parsed](
@@ -45,7 +46,10 @@ class KnownFields:
     def renamed(
         self, sent: Fields, warn: Warn, path: str = ""
     ) -> tuple[Fields, dict[str, str]]:
-        """Return the known fields, and the sent names of those that were respelled."""
+        """Return the known fields under their documented names.
+
+        The second result maps each renamed field to the name that the client sent.
+        """
         if sent.keys() <= self._known:
             return sent, {}
         fields = {name: value for name, value in sent.items() if name in self._known}

@@ -1,6 +1,6 @@
 """Bounds the memory of large bodies, however many clients send them at once.
 
-A body counts with its announced length, from before it is read until its request ends.
+A body's Content-Length is reserved before the body is read, and until its request ends.
 So a body that was admitted is never refused halfway. aiohttp reads and discards a
 refused body, so that its client can read the response.
 """

@@ -24,7 +24,8 @@ BODY = web.RequestKey("body", bytes)
 # field names for them.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
-# Only the spellings of these fields matter here. Reports call the name ``service``.
+# Used only to recognize other spellings of these fields. Reports of calls send the
+# service's name as ``service``.
 _SUBJECT = KnownFields(
     (
         Field("name", STRING, aliases=("service",)),
@@ -33,7 +34,8 @@ _SUBJECT = KnownFields(
     )
 )
 
-# People confuse Content-Encoding with the charset.
+# The values of Content-Encoding that mean "not compressed". "utf-8" is among them
+# because people confuse this header with the charset.
 _PLAIN = frozenset(("", "identity", "none", "utf-8", "utf8"))
 
 

@@ -15,9 +15,11 @@ from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.support.wording.enumerations import listed
 from registry.support.wording.redaction import redact
 
-# All entries of a name must fit into one command.
+# The limits on the number and total size of the entries with one token name. They must
+# all fit into one log command.
 MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
-# During a rotation the entry exists twice, and both copies must fit.
+# The size limit of one entry. During a rotation the entry exists twice, and both copies
+# must fit into ``MAX_NAME_BYTES``.
 MAX_ENTRY_BYTES = 50_000
 # The size limit of an entry without its permissions, which is what a tombstone keeps.
 MAX_IDENTITY_BYTES = 1_000
@@ -32,7 +34,10 @@ Entries = Sequence[StoredToken]
 
 
 def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
-    """Apply the file's rules and the cluster's bounds. Raises InvalidField."""
+    """Validate an entry like those in the tokens file, and check its size.
+
+    Raises InvalidField.
+    """
     name, encode = entry.name, msgspec.msgpack.encode
     if len(encode(entry)) > MAX_ENTRY_BYTES:
         found = [f"has over {MAX_ENTRY_BYTES} bytes: use patterns with *"]
@@ -48,7 +53,7 @@ def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
 
 
 def require_room(tokens: Entries) -> None:
-    """Raise TokenConflict if one name cannot have all these entries."""
+    """Raise TokenConflict if these entries are too many or too large for one name."""
     size_bytes = len(msgspec.msgpack.encode(tokens))
     if len(tokens) > MAX_ENTRIES or size_bytes > MAX_NAME_BYTES:
         raise TokenConflict(
@@ -81,7 +86,10 @@ def changed(
     life_ms: int | None,
     now_ms: int,
 ) -> StoredToken:
-    """Replace these permissions. A rotated-out secret's life can only be shortened."""
+    """Replace the given permissions of a token, and optionally its lifetime.
+
+    If a rotation has replaced the token's secret, its lifetime can only be shortened.
+    """
     token = replace(token, entry=replace(token.entry, **permissions))
     if life_ms is not None and not token.replaced_ms:
         return with_lifetime(token, life_ms, now_ms)
@@ -89,9 +97,9 @@ def changed(
 
 
 def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
-    """Return the entry with this id. Without an id, return all if they agree.
+    """Return the entry with this id, or all entries if the id is empty.
 
-    They agree if they have the same permissions; otherwise this raises TokenConflict.
+    Raises TokenConflict if the selected entries have different permissions.
     """
     found = [one for one in present if entry_id in ("", one.entry.id)]
     if not found:

@@ -4,7 +4,7 @@
                                            ^-- on a conflict --/
 
 A removal, and a rotation without an overlap, are how a leaked secret is revoked. So
-they work whatever the members' tokens files contain.
+these two skip the first step, and work whatever the members' tokens files contain.
 """
 
 import asyncio
@@ -91,7 +91,10 @@ class TokenManager:
     async def create(
         self, by: Author, entry: TokenEntry, life_ms: int = 0
     ) -> TokenWritten:
-        """Add a name. Its secret, if it has one, must have ``CLUSTER_PREFIX``."""
+        """Create a token with a new name.
+
+        Its secret, if it has one, must begin with ``CLUSTER_PREFIX``.
+        """
         await self._begin(by)
         entry = self._checked(normalized(entry))
         if not entry.sha256:
@@ -109,7 +112,7 @@ class TokenManager:
         life_ms: int | None = None,
         entry_id: str = "",
     ) -> TokenWritten:
-        """Replace some fields among ``PERMISSIONS``, or begin a new lifetime."""
+        """Change a token's permissions (see ``PERMISSIONS``) or its lifetime."""
 
         def edit(present: Entries) -> Entries:
             now_ms = self._now_ms()
@@ -133,7 +136,10 @@ class TokenManager:
         life_ms: int | None = None,
         entry_id: str = "",
     ) -> TokenWritten:
-        """Add a secret with ``CLUSTER_PREFIX``; the others end after the overlap."""
+        """Give a token a new secret. Its other secrets expire after ``overlap_ms``.
+
+        The new secret must begin with ``CLUSTER_PREFIX``.
+        """
 
         def edit(present: Entries) -> Entries:
             new = self._new(by, TokenEntry(name, sha256))
@@ -192,7 +198,7 @@ class TokenManager:
         return TokensImported(entries=listed, **await self._confirm())
 
     async def review(self, by: Author) -> TokensConfirmed:
-        """Note that an administrator has looked at the tokens since a restore."""
+        """Record that an administrator has reviewed the tokens after a restore."""
         await self._begin(by)
         await self._mark(by, RESTORED, is_set=False)
         return TokensConfirmed(**await self._confirm())
@@ -200,7 +206,7 @@ class TokenManager:
     async def _import(
         self, by: Author, entries: list[TokenEntry]
     ) -> dict[TokenEntry, ImportedToken]:
-        """Add the new entries of one name, all or none."""
+        """Import the new entries of one token name: either all of them, or none."""
         await self._lane.pause()
         name, identities = entries[0].name, {one.identity for one in entries}
         fates: dict[TokenEntry, ImportedToken] = {}
@@ -308,7 +314,8 @@ class TokenManager:
     async def _make_room(self, by: Author) -> None:
         """Remove some expired entries if the store is nearly full.
 
-        Until then they stay, so that an administrator can renew them.
+        While there is room, expired entries are kept, so that an administrator can
+        renew them.
         """
         if self._store.share_used <= 0.9:
             return
@@ -341,7 +348,10 @@ class TokenManager:
         return TokenWritten(tokens=rows, removed=removed, **confirmed)
 
     async def _confirm(self, concerned: Concerned | None = None) -> dict[str, Any]:
-        """Ask all members to confirm our index. Return ``TokensConfirmed``'s fields."""
+        """Ask all members to confirm that they have applied this replica's index.
+
+        Returns the fields for ``TokensConfirmed``.
+        """
         index = self._context.catalog.index
         answers = (await self.survey.confirmations(index, concerned)).items()
         return {

@@ -17,7 +17,7 @@ from registry.state.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
 from registry.wire.times import Time, time_of
 from registry.wire.tokens import Token, TokenList
 
-# How long a member may take to apply a write, and to answer.
+# How long a member may take to apply a write, and how long to answer a query.
 APPLY_S, ANSWER_S = 1.0, 1.5
 MAX_NAMES = 10
 # A page ends after the entry that exceeds this size.
@@ -26,15 +26,15 @@ _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
 
 
 class Concerned(Struct, frozen=True):
-    """Selects the current and removed entries of a name that a write concerns."""
+    """Selects the entries of a token name, current or removed, that a write affects."""
 
     name: str
-    # If set, only the entry with this id.
+    # If set, select only the entry with this id.
     entry_id: str = ""
-    # If set, only the secrets that have none of these ids.
+    # If set, select only entries that have a secret, and whose id is not listed here.
     secrets_except: tuple[str, ...] | None = None
-    # Several entries may match one account. That deserves a warning only after a
-    # removal.
+    # True if the write removes entries. Only then does the response warn that other
+    # entries still match the same account.
     is_removal: bool = False
 
     def has(self, entry: TokenEntry) -> bool:
@@ -51,7 +51,8 @@ class Confirmation(Struct):
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The names under which the member's tokens file admits the clients concerned.
+    # The token names under which the member's tokens file admits the clients of the
+    # affected entries.
     names: list[str]
 
 
@@ -89,11 +90,14 @@ class TokenSurvey:
     async def confirmations(
         self, index: int = 0, concerned: Concerned | None = None
     ) -> dict[str, Confirmation | None]:
-        """Return each member's reply, sent once it applies ``index`` or times out."""
+        """Return each member's reply, or None for a member that did not reply.
+
+        A member replies once it has applied ``index``, or after ``APPLY_S``.
+        """
         return await self._ask(_CONFIRM, (index, concerned), Confirmation)
 
     async def admitting_in_cluster(self, removed: Concerned) -> list[str]:
-        """Return some names under which the cluster still admits removed accounts."""
+        """Return names of cluster tokens that still admit the removed accounts."""
         assert self._gate.cluster is not None
         entries = await self._entries(removed)
         names = await self._covering(entries, self._gate.cluster.grants_of_account)
@@ -102,8 +106,8 @@ class TokenSurvey:
     async def page(self, wanted: TokenPageQuery) -> TokenList:
         """Return one page of the cluster's tokens, merged with the members' files.
 
-        Each source returns its own page. The merged page ends where the earliest of
-        them ends.
+        The cluster and each file supply one sorted page. The merged page stops at the
+        lowest last entry of the pages that have a continuation, so no entry is skipped.
         """
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
