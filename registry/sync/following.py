@@ -18,9 +18,11 @@ from registry.sync.source import NOT_READ, Source
 from registry.sync.status_server import Condition, serving
 from registry.sync.target_registry import TargetRegistry
 
-# How often a standby asks for the lease, and how soon a failed request is repeated.
+# The interval at which a standby asks for the lease, and at which a failed request is
+# retried.
 RETRY_S = 1.0
-# The shortest time between two rounds, so that a burst of events is written together.
+# The shortest time between two reconciliations, so that a burst of events is written
+# together.
 GATHER_S = 0.02
 LAST_REPORT_S = 3.0
 _MESSAGES = {
@@ -42,8 +44,8 @@ class Follower:
         self._reconciler = Reconciler(source, target, self._log_change, ttl_s=ttl_s)
         # The task that runs ``Source.while_writing``, while this process has the lease.
         self._writing: asyncio.Task[None] | None = None
-        # True if this process may hold the lease: from the start of a report until the
-        # registry refuses one or fails.
+        # True if this process may hold the sync's lease. It is set before a report is
+        # sent, and cleared when the registry refuses a request or fails.
         self._may_hold = False
         self._registry_error = "the registry was not asked yet"
         self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))
@@ -52,7 +54,7 @@ class Follower:
         self._logged_error = NOT_READ
         self._logged_remarks: set[str] = set()
         self._reported: object = None
-        # The number of changes in the current round.
+        # The number of changes in the current reconciliation.
         self._round_changes = 0
 
     def condition(self) -> Condition:

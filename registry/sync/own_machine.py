@@ -11,7 +11,8 @@ from registry.client.presence.hosts import (
 )
 from registry.support.names.addresses import is_loopback
 
-# Reserved for documentation, so only a default route leads there. Nothing is sent.
+# Addresses for finding the default route. They are reserved for documentation, so no
+# other route leads there. Nothing is sent to them.
 _FAR_AWAY = (("192.0.2.1", 9), ("2001:db8::1", 9))
 
 
@@ -24,7 +25,8 @@ def is_in_container() -> bool:
 async def own_address(urls: Sequence[str]) -> str:
     """Return this machine's source address towards the registry, or '' if unknown.
 
-    On a replica's own machine that is loopback, so the default route is used instead.
+    On a replica's own machine, that address is a loopback address, so the source
+    address of the default route is used instead.
     """
     found = [one for one in await own_addresses(urls) if not is_loopback(one)]
     found = found or list(filter(None, map(Network().address_towards, _FAR_AWAY)))

@@ -1,13 +1,14 @@
 """Makes the copies in the registry equal to the list of a source.
 
-1. It writes only while the source has a complete, current list.
-2. New copies are written before old ones end, so that a move leaves no gap. But a
-   former leader loses its tag first, so that there are never two.
+1. The reconciler writes only while the source has a complete, current list.
+2. New copies are written before old ones end, so that a service that moves is never
+   empty. But a former leader loses its tag first, so that there are never two leaders.
 3. If the registry refuses a new copy, the old copies that it may have been meant to
-   replace stay, unless the source reports the new one as unhealthy.
-4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
-   them again if that is not the expected one. So it notices a restore, a copy that was
-   deregistered, and a write with an unknown outcome.
+   replace stay, unless the source reports the new copy as unhealthy.
+4. The reconciler keeps no state on disk. The response to each report has a checksum of
+   the copies. If that is not the expected checksum, the reconciler reads the copies
+   again. So it notices a restore, a copy that was deregistered, and a write with an
+   unknown outcome.
 """
 
 import os
@@ -30,7 +31,8 @@ from registry.sync.source_listing import SourceListing, WantedInstance, stored
 from registry.sync.target_registry import TargetRegistry, batches, is_too_large
 from registry.wire.syncs import Copy, CopyRemark
 
-# How many refused copies are tried again with each report.
+# The maximum number of refused copies that are retried with each report to the
+# registry.
 MAX_RETRIED = 500
 _FULL = frozenset(kind.code for kind in CatalogFull.__subclasses__())
 
@@ -190,7 +192,9 @@ class Reconciler:
                 put.append(one)
         if not self._is_dry_run:
             await reserved.reserve(self._target, name, self._term, listing.owners)
-        elif is_remote(name):  # The registry may refuse the link itself.
+        elif is_remote(name):
+            # Send an empty preview, to learn whether the registry would refuse the link
+            # itself.
             await self._preview(())
         for batch in batches(put):
             await self._put(batch)
@@ -203,7 +207,8 @@ class Reconciler:
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
-        # A report in between may have read the copies again.
+        # A report sent in between may have read the copies again, and replaced
+        # ``known``.
         self._is_in_step = self.known is copies
 
     def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
@@ -220,8 +225,8 @@ class Reconciler:
             return is_same
         if not wanted.machine:
             return not known.machine
-        # Accept extra names: the sync may not find all addresses while its machine
-        # boots.
+        # Accept a copy that has more machine names than we know now: the sync may not
+        # find all addresses while its machine boots.
         return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
@@ -261,7 +266,8 @@ class Reconciler:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.health_problem:
-                # In a full catalog, the former copies must make room.
+                # If the catalog is full, do not keep the former copies: they must make
+                # room for the new copy.
                 is_full = remark.code in _FULL
                 undecided |= {one.service_id} if is_full else _traits(one.as_copy())
         return [
@@ -298,8 +304,8 @@ class Reconciler:
             remarks = await self._write((), [one.service_id for one in batch], crashed)
             refused = {one.service_id for one in remarks}
         for known in batch:
-            # Forget it even if refused: the registry hides a copy that this token may
-            # not remove, and reports it as a problem.
+            # Forget the copy even if its removal was refused. The registry hides a copy
+            # that this token may not remove, and reports it as a problem.
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
@@ -311,8 +317,9 @@ class Reconciler:
     async def _write(
         self, put: Sequence[WantedInstance], ids: Sequence[str], crashed: str = ""
     ) -> list[CopyRemark]:
-        # Keep the term from before the report. If it changes, another process may have
-        # written a newer list, so this batch is outdated and must be refused.
+        # Use the term from before the report below. If the term changes, another
+        # process may have written a newer list, so this batch is outdated and must be
+        # refused.
         term = self._term
         if time.monotonic() >= self.report_due_s:
             await self.report()
@@ -320,7 +327,10 @@ class Reconciler:
 
 
 def _traits(copy: Copy) -> set[object]:
-    """Return a copy's traits. An edited definition shares one with its old copy."""
+    """Return values that link a copy to an edited version of its definition.
+
+    After an edit, the old and the new copy usually share at least one of these values.
+    """
     origin = copy.origin
     return {
         copy.service_id,

@@ -15,7 +15,8 @@ class Reserved:
     def __init__(self) -> None:
         # The owner of each reserved name, such as a namespace.
         self.owners: Mapping[str, str] = {}
-        # The sync's copies, which show the owner that is listed under each name.
+        # The sync's copies. Their origins show whose instances are currently listed
+        # under each name.
         self.copies: Collection[Copy] = ()
         self.problems: list[str] = []
         self._checksum: int | None = 0

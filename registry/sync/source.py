@@ -24,7 +24,8 @@ class Source(ABC):
 
     # "kubernetes", "docker", "files" or "datacenter".
     kind: str
-    # The most changes, and the most problems, that one round logs individually.
+    # The maximum number of changes, and of problems, that one reconciliation logs
+    # individually.
     max_logged = sys.maxsize
 
     def __init__(self, name: str) -> None:
@@ -35,7 +36,8 @@ class Source(ABC):
         self.identity = ""
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ
-        # Why a part of the current list is missing; ``listing`` keeps its copies.
+        # Why a part of the source cannot be read. ``listing`` keeps the copies from
+        # that part.
         self.partial_error = ""
         # When the current ``error`` or ``partial_error`` began.
         self.failed_at_s = time.monotonic()
@@ -52,13 +54,13 @@ class Source(ABC):
         """Return the present list, without I/O. One call may follow many changes."""
 
     def partial_listing(self) -> SourceListing:
-        """Like ``listing``, but it may leave out what has not changed since then."""
+        """Like ``listing``, but may omit what is unchanged since the last listing."""
         return self.listing()
 
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return the copies that must lose the tag ``leader``, with it removed."""
+        """Return the copies that must lose the tag ``leader``, without that tag."""
         return []
 
     def report_fields(self) -> dict[str, object]:

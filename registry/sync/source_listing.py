@@ -110,19 +110,24 @@ def digest_of(*parts: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SourceListing:
-    """Everything a source has. Copies not in it are removed, unless ``keeps``."""
+    """Everything that a source wants listed.
+
+    Any other copy is removed, unless ``keeps`` returns True for its origin.
+    """
 
     wanted: Sequence[WantedInstance]
     # What an operator should fix, each with its place and cause.
     problems: Sequence[str] = ()
-    # True for a ``stored`` origin whose state is unknown, such as a broken file.
+    # Returns True for an origin whose state is unknown, such as a broken file. Its
+    # copies stay. The argument is the origin as ``stored`` shortens it.
     keeps: Callable[[str], bool] = lambda _origin: False
     # Remarks for the log, such as a field that has no effect.
     warnings: Sequence[str] = ()
     # Maps each service name to the part of the source, such as a namespace, for which
     # it is to be reserved.
     owners: Mapping[str, str] = field(default_factory=dict)
-    # Describes how a missing origin's program crashed, or returns '' for a clean stop.
+    # Given the origin of a copy that ends, describes how its program crashed. Returns
+    # '' for a clean stop.
     crash_of: Callable[[str], str] = lambda _origin: ""
     # True for an origin whose wanted instance lacks fields that its existing copy may
     # have. That copy is replaced only if its health has changed.

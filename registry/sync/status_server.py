@@ -17,7 +17,7 @@ from registry.telemetry.process_metrics import metric, metric_by
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
-    """The state of one process. Each error is empty if that side works."""
+    """The state of one sync process. Each error is empty if there is none."""
 
     is_writer: bool
     source_error: str

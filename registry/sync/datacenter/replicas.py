@@ -80,7 +80,7 @@ class Replicas:
         except ValueError as error:
             raise UnusableSetting(str(error)) from None
         self._session: aiohttp.ClientSession | None = None
-        # Why each replica has failed, since the last page.
+        # Maps each replica's URL to the reason why it has failed since the last page.
         self._reasons: dict[str, str] = {}
         # The services that the token could discover when the last list began. Empty if
         # unknown.
@@ -107,7 +107,8 @@ class Replicas:
             path = path_of("export", service=self._services, cursor=cursor, wait=wait)
             try:
                 page = await self._ask(url, path, Export)
-                # A change of permissions starts a new list.
+                # A change of the token's permissions restarts the full list, so ask for
+                # them again at its first page.
                 if page.first and self._token_file:
                     self._permitted = await self._ask_permitted(url)
             except Unreadable as error:

@@ -1,19 +1,23 @@
 """Keeps the list of another datacenter's instances.
 
-1. Pages are applied only when one is marked complete, so half a list removes nothing.
-2. A failure counts only after ``MAX_WAIT_S``, which outlasts an election at the source.
-3. The first report waits for the first list, or for its failure. Otherwise each restart
-   would look like a lost source, and move the failovers to another link.
+1. Pages are collected, and applied only when a page is marked complete. So a partly
+   received list removes nothing.
+2. The source counts as lost only after failing for ``MAX_WAIT_S``, which is longer than
+   an election there takes.
+3. The link sends its first report only once it has the first list, or has failed to get
+   it. Otherwise each restart would look like a lost source, and move the failovers to
+   another link.
 4. A source that was founded again or restored lacks instances that still run. So copies
-   from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
-   cluster, so a restarted process also recognizes them, and restarts the grace period.
-   These copies may be dead, so meanwhile the link reports the lowest failover priority.
-5. An elected copy loses its tag ``leader`` unless the source has its leader at that
-   address, even if the copy itself stays. A tag that was set by hand is removed only if
-   the service has an elected leader.
-6. If the token loses the permission for a service, its copies are removed. That is
-   reported as a problem until the permission returns or the process ends, since callers
-   here may still need the service.
+   from a former cluster stay for ``GRACE_S``. Each copy's digest begins with a hash of
+   its cluster, so a restarted process also recognizes these copies, and restarts the
+   grace period. Their instances may be dead, so meanwhile the link reports the lowest
+   failover priority.
+5. A copy that has the tag ``leader`` from an election loses that tag once the source no
+   longer has its leader at that address, even if the copy itself stays. A tag that was
+   set by hand is removed only if the service has an elected leader.
+6. If the token loses the permission for a service, that service's copies are removed.
+   That is reported as a problem until the permission returns or the process ends, since
+   callers here may still need the service.
 """
 
 import asyncio
@@ -47,9 +51,10 @@ from registry.wire.syncs import Copy, Export, ExportedInstance
 # The source counts as lost after MAX_WAIT_S without a page, or INCOMPLETE_S without a
 # complete one. A replica holds a page back for up to 5 s if nothing changes.
 MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
-# The shorter timeout at startup, while all replicas fail.
+# The shorter timeout that applies at startup, if all replicas of the source fail.
 FIRST_MAX_WAIT_S = 5.0
-# The pauses after a complete page, and after all replicas have failed.
+# The pause after a complete page, which lets changes accumulate, and the pause after
+# all replicas have failed.
 GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
 MAX_LOGGED = 100
@@ -90,15 +95,16 @@ class DatacenterSource(Source):
         self._pending: dict[Key, list[ExportedInstance]] = {}
         self._is_new_list = False
         self._rewinds = 0
-        # The current list: each copy by id, with its address; and the ids at each
-        # address.
+        # The current list. ``_wanted`` maps each copy's id to its address and content,
+        # and ``_ids`` maps each address to the ids there.
         self._wanted: dict[str, tuple[Key, WantedInstance]] = {}
         self._ids: dict[Key, list[str]] = {}
         # The ids that have changed since the last listing, or None if any may have.
         self._touched: set[str] | None = None
         self._mark = self._source_name = ""
-        # The patterns of --service that the token may not discover, and the services
-        # that it has lost (rule 6).
+        # ``_denied`` has the patterns of --service that the token may not discover.
+        # ``_revoked`` has the copied services for which it has lost that permission
+        # (rule 6).
         self._denied: list[str] = []
         self._revoked: set[str] = set()
         self._problems: list[str] = []
@@ -185,7 +191,9 @@ class DatacenterSource(Source):
         if self._touched is not None:
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
-                self._touched = None  # Bound the set: a standby never takes a listing.
+                # Limit the set's size: a standby never asks for a listing, which would
+                # empty it.
+                self._touched = None
         self._complete_at_s = self._now_s()
         self.name = link_name(self._datacenter)
         if has_changed:
@@ -273,7 +281,7 @@ class DatacenterSource(Source):
         return [self._wanted[one][1] for one in ids if one in self._wanted]
 
     def _kept(self) -> Collection[str]:
-        """Return the origins of the copies that rule 4 keeps."""
+        """Return the origins of the copies from a former cluster that stay (rule 4)."""
         kept = {
             one.origin
             for one in self.reserved.copies
@@ -305,10 +313,11 @@ class DatacenterSource(Source):
         ]
 
     def report_fields(self) -> dict[str, object]:
-        """Return the link's fields for the report.
+        """Return the link's fields for the sync's report.
 
-        The age is fixed at the moment of the loss, and the registry adds the time
-        since. A standby's own clock would say nothing about the age of the copies.
+        The reported age is the list's age at the moment when the source was lost, and
+        the registry adds the time since then. A standby that takes over could not
+        measure the age of the copies with its own clock.
         """
         return {
             "failover": self._failover,
@@ -326,7 +335,8 @@ def _as_follower(copy: Copy, written: dict[str, Any]) -> WantedInstance:
     more = dict(written)
     body = dict(more.pop("registration"))
     body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
-    # The digest keeps its cluster's mark, but differs from every digest of the source.
+    # Keep only the digest's prefix that identifies the source cluster. The result
+    # differs from every real digest, so the copy counts as outdated.
     digest = copy.digest[:_MARK_CHARS]
     if HELD_BACK_MARK in copy.digest:
         digest += HELD_BACK_MARK

@@ -2,8 +2,8 @@
 
 Docker's API requires no field, and engines differ in what they send as null or leave
 out. So one rule holds for all fields: a field that is missing, null or of another type
-gets its empty value. Where "not reported" must differ from "there is none", the empty
-value is None.
+gets its empty value. The empty value is None where we must tell "the engine did not
+report this" from "there is none".
 """
 
 from datetime import UTC, datetime

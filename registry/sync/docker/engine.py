@@ -37,7 +37,8 @@ from registry.sync.errors import UnusableSetting
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 TIMEOUT_S = 10.0
 MAX_BODY_BYTES = 64 * 1024**2
-# An event has all labels of its container.
+# The size limit of one event. It is large because an event has all labels of its
+# container.
 MAX_EVENT_BYTES = 2 * 1024**2
 # Podman keeps its events for days, so read only this far back.
 PODMAN_PAST_S = 3_600.0
@@ -188,7 +189,8 @@ class Engine:
                 own = await self._inspect(f"/libpod/containers/{container_id}/json")
                 if own is None:
                     return None
-                # A stop may have begun between the two responses.
+                # Use Podman's own response only if it agrees with the first: a stop may
+                # have begun between the two.
                 if own.is_alive == found.is_alive:
                     state.stopped_by_user = own.state.stopped_by_user
         return found
@@ -212,8 +214,8 @@ class Engine:
     async def events(self, since_s: float) -> AsyncIterator[aiohttp.StreamReader]:
         """Subscribe to the events; ``next_event`` reads them.
 
-        The engine sends the response headers before it has subscribed. ``since_s``
-        closes that gap.
+        The engine sends the response headers before it has subscribed, so events could
+        be missed in between. Asking for all events since ``since_s`` prevents that.
         """
         query = _filters(type=("container", "network"), event=_OF_RUNS + _OTHERS)
         async with self._get("/events", since=f"{since_s:.6f}", **query) as answer:
@@ -230,7 +232,8 @@ class Engine:
         try:
             return await self._read(Container, path)
         except Refused as error:
-            # A proxy that has lost its route says 404, too.
+            # Check the text, because a proxy that has lost its route also responds with
+            # 404.
             if "no such container" in str(error).lower():
                 return None
             raise

@@ -25,7 +25,8 @@ PREFIX = "service-registry."
 HOST_RULE = "a name or an IP address that callers can reach, without a port"
 # `docker compose run` gives its container all labels of the service.
 _ONE_OFF = "com.docker.compose.oneoff"
-# A prefix with up to about one wrong letter counts as a typo of ours.
+# A label prefix at least this similar to PREFIX (about one wrong letter) counts as a
+# typo of it.
 _MIN_SIMILARITY = 0.92
 
 
@@ -69,7 +70,8 @@ def _kind(text: str) -> str | None:
     return text.lower() if text.lower() in CHECK_KINDS else None
 
 
-# For each field: its parser, which returns None if invalid, and the rule to show then.
+# Maps each field to its parser, which returns None for an invalid value, and to the
+# rule that the error then shows.
 _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("name", "network", "health-endpoint", *LABEL_NAMES), (str, "")),
     "port": (_port, "one port inside the container, such as 80 or 53/udp"),
@@ -80,7 +82,8 @@ _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("interval", "timeout"), (scalars.seconds, "a time such as 5s")),
 }
 _NAMES = Names(_FIELDS, {"interval_seconds": "interval", "timeout_seconds": "timeout"})
-# The keys that the registry itself reads need no "metadata." before them.
+# Matches a metadata label. The keys that the registry itself reads, such as the owner,
+# need no "metadata." before them.
 _METADATA = re.compile(
     rf"((?:[^.]+\.)??)(?:metadata\.(.+)|({EXPECT}|{OWNER}|{RUNBOOK}))"
 )

@@ -5,7 +5,8 @@
     docker kill                     kill 9, die
     docker rm -f                    kill 9, die, destroy
 
-The inspection after "die" tells the last two apart, without a wait for "destroy".
+Inspecting the container after "die" tells the last two cases apart, without waiting for
+"destroy".
 
 Podman's events say less:
 
@@ -14,7 +15,8 @@ Podman's events say less:
     restart                         restart, die, start
     podman kill                     kill (without the signal), die
 
-There the inspection after "die" tells whether a user has stopped the container.
+With Podman, inspecting the container after "die" shows whether a user has stopped the
+container.
 """
 
 from dataclasses import dataclass, field
@@ -44,7 +46,10 @@ class Run:
     is_removed: bool | None = None
 
     def after(self, event: Event) -> Run:
-        """Note an event, and return the present run. Events may be repeated."""
+        """Record an event, and return the current run: a new one after a start.
+
+        The same event may be passed more than once.
+        """
         time_ns = event.time_ns or self.last_event_ns
         if event.action == "start" and time_ns > self.last_event_ns:
             return type(self)(time_ns, self.stop_signal)
@@ -108,8 +113,8 @@ class Run:
 class PodmanRun(Run):
     """A run under Podman. It infers the event "stop", which Podman never sends."""
 
-    # Assume --rm until an inspection says otherwise: a removal then does not prove `rm
-    # -f`.
+    # True if the container was started with --rm. That is assumed until an inspection
+    # says otherwise, so its removal does not prove that a user ran `rm -f`.
     removes_itself: bool = True
 
     def _note(self, action: str, details: dict[str, str]) -> None:
@@ -129,7 +134,7 @@ class PodmanRun(Run):
             is_stopped = not self.removes_itself
         else:
             state, self.removes_itself = found.state, found.host_config.auto_remove
-            if state.status == "exited":  # The event may still be on its way.
+            if state.status == "exited":  # The event "die" may not have arrived yet.
                 self._note("die", {"exitCode": str(state.exit_code)})
             if state.oom_killed:
                 self.actions.add("oom")

@@ -1,15 +1,17 @@
 """Handles containers that share another container's network, as in a Podman pod.
 
-A container joins the network that its owner has at that moment. When the owner ends,
-the engine unplugs that network, and gives the owner's next run a new one. The container
-keeps running in the old network. No field shows that; only the start times do.
+The container that has the network is called the owner. Another container joins the
+network that the owner has at that moment. When the owner ends, the engine disconnects
+that network, and gives the owner's next run a new one. The other container keeps
+running in the old, dead network. No field shows that, so we compare the start times.
 """
 
 from collections.abc import Awaitable, Callable
 
 from registry.sync.docker.answers import NEVER, Container
 
-# An owner may itself share a network, and docker allows cycles among ended containers.
+# The maximum length of a chain of owners. An owner may itself share a network, and
+# docker allows cycles among ended containers.
 MAX_OWNERS = 8
 
 
@@ -29,8 +31,8 @@ async def join_owner(
             break
         joined.append(owner.state.started_at)
         if (found := await inspect(owner_id)) is None:
-            # A container has its owner's host name. In the host's network, that is the
-            # name of the machine.
+            # The owner is gone, but a container has its owner's host name. If that is
+            # the machine's name, the owner used the host's network, which still exists.
             if machine_name and container.config.hostname == machine_name:
                 container.host_config.network_mode = "host"
                 return ""

@@ -1,12 +1,13 @@
 """Follows the containers of one engine.
 
 A round subscribes to the events, lists the containers, and then inspects each container
-that an event names. It ends after ROUND_S or at an error, and the next one begins with
-new connections. So a lost event or a silently dead connection lasts one round at most.
+that an event names. The round ends after ROUND_S or at an error, and the next round
+begins with new connections. So a lost event or a silently dead connection has an effect
+for one round at most.
 
 Docker calls a container "running" while it is being stopped; only the event "kill"
-shows the stop. Podman has no such event, so it is asked every POLL_S.
-All times that are compared come from the engine's clock.
+shows the stop. Podman has no such event, so its list of containers is polled every
+POLL_S. All times that are compared come from the engine's clock.
 """
 
 import asyncio
@@ -43,12 +44,15 @@ ROUND_S = 30.0
 RETRY_S = 1.0
 POLL_S = 1.0
 MAX_INSPECTIONS_AT_ONCE = 8
-# How often a failed inspection is repeated. After that, the next round tries again.
+# How many times a failed inspection is retried. After that, the container is inspected
+# again with the next full listing.
 MAX_RETRIES = 2
-# A container that outlives its stop timeout by this long has ignored a `docker kill`.
+# If a container still runs this long after its stop timeout, it has survived the signal
+# of a `docker kill`, and no longer counts as stopping.
 SURVIVED_S = 120.0
 _DEFAULT_STOP_TIMEOUT_S = 10
-# How many ended runs are remembered, as the registry may be unreachable when they end.
+# How many ended runs are remembered, so that a crash can still be reported if the
+# registry was unreachable at the time.
 MAX_ENDED_RUNS = 1_000
 _HEALTH_PROBLEMS = {
     "paused": "the container is paused",
@@ -81,8 +85,8 @@ class DockerSource(Source):
         self._address, self._urls = address, urls
         self._round_s, self._retry_s, self._poll_s = round_s, retry_s, poll_s
         self._machine = Machine(host)
-        # Only identifies the machine and is never listed, so a likely address is
-        # enough.
+        # This address only identifies the machine, and is never given to callers. So a
+        # good guess is enough.
         self._machine_address = host
         self._engine_name = ""
         self._round_began_s = 0.0
@@ -94,9 +98,10 @@ class DockerSource(Source):
         # The following dicts are keyed by container id. Each round drops ended
         # containers.
         self._containers: dict[str, Container] = {}
-        # Why the last inspection failed.
+        # For each container whose last inspection failed, the reason.
         self._unread: dict[str, str] = {}
-        # The labels in the list or in an event, in case an inspection has none.
+        # Each container's labels from the engine's list or from an event. They are used
+        # if an inspection returns no labels.
         self._labels: dict[str, dict[str, str]] = {}
         # For each container, the ids or names of the containers whose network it
         # shares.
@@ -172,7 +177,8 @@ class DockerSource(Source):
         return ours
 
     async def _identify(self, engine: Engine, info: Info) -> None:
-        # Cloned machines share the engine's id, and unrelated ones may share a name.
+        # Use both the name and the id: cloned machines share the engine's id, and
+        # unrelated machines may share a name.
         readable = f"docker-{info.name}"
         identity = unique_name(readable, info.name, info.id)
         if identity != self.identity and (await engine.info()).id != info.id:
@@ -249,12 +255,14 @@ class DockerSource(Source):
         """Find the containers that Podman is stopping: they leave its list."""
         while engine.is_podman:
             await asyncio.sleep(self._poll_s)
-            # The events and the next round show whether the engine has failed.
+            # Ignore errors here: the event stream and the next full listing show
+            # whether the engine has failed.
             with suppress(EngineFailed):
                 runs = {one: self._runs[one] for one in self._containers}
                 for one in runs.keys() - await engine.ids_at_podman() if runs else ():
                     found = await engine.inspect(one)
-                    # Leave other ends to the events, which can reveal a crash.
+                    # Handle only a stop here. If the container has ended in another
+                    # way, its events show whether it crashed.
                     if found and found.state.status == "stopping":
                         runs[one].inspected(found)
                         self._refresh(engine, group, one)
@@ -272,14 +280,17 @@ class DockerSource(Source):
                         unplugged = await join_owner(found, inspect, self._engine_name)
             except EngineFailed as error:
                 self._unread[container_id] = str(error)
-                # The first list does not wait for retries.
+                # Do not retry before the first listing, which would have to wait for
+                # that.
                 if retries and not self.error:
                     retries -= 1
                     self._outdated.add(container_id)
                     await asyncio.sleep(self._retry_s)
                 continue
             if container_id in self._outdated:
-                continue  # The response may be older than the event.
+                # An event arrived during the inspection, so the response may be
+                # outdated.
+                continue
             self._unread.pop(container_id, None)
             if found and not found.config.labels:
                 found.config.labels = self._labels.get(container_id, {})
@@ -346,8 +357,9 @@ class DockerSource(Source):
                     if not (unplugged and last):
                         cause = unplugged or error
                         problems.append(f"{origin}, service {one.name}: {cause}")
-                        # Keep its copy if it never had an address, as an option of the
-                        # sync may be wrong.
+                        # Keep an existing copy if this process has never found an
+                        # address for the container, as an option of the sync may be
+                        # wrong.
                         is_unknown = not placed or _is_unknown(container, error)
                         if is_unknown and not health_problem:
                             kept.add(container.id)
@@ -386,10 +398,10 @@ class DockerSource(Source):
 
 
 def _mark(container_id: str) -> str:
-    """Return the container id for an origin.
+    """Return the short container id that is part of a copy's origin text.
 
-    With it, a new container that reuses a name is another origin, and keeps no old
-    copy.
+    So a new container that reuses a name has a different origin, and does not keep the
+    old container's copy.
     """
     return f"({container_id[:12]})"
 
@@ -405,8 +417,9 @@ def _keep_health(found: Container, former: Container | None, is_podman: bool) ->
     """Keep a running container from falling back to the health "starting".
 
     When docker restarts with live-restore, it calls each container "starting" until the
-    next health check. The log of checks may survive that. Podman's log proves nothing,
-    as it also has the checks of --health-startup-cmd.
+    next health check. Docker's log of health checks may survive the restart, and then
+    shows the last result. Podman's log is not used, as it also has the results of
+    --health-startup-cmd.
     """
     health, started = found.state.health, found.state.started_at
     if health.status != "starting" or started == NEVER:

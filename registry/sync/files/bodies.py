@@ -1,7 +1,7 @@
 """Validates a file's ``POST /register`` body with the server's parser. No I/O.
 
-The server must accept what older versions accepted, so it only warns of a check that it
-cannot make, and ignores unknown fields. In a file both are mistakes.
+The server must accept what older versions accepted, so it only warns about a health
+check that it cannot run, and ignores unknown fields. In a file, both are errors.
 """
 
 import re
@@ -30,8 +30,8 @@ _IN_CHECK = Names(
     other_words(checks.ROWS) | dict.fromkeys(_TARGETS, "kind"),
 )
 _IN_CHECKS = Names(check_list.SCHEMA["items"]["properties"])
-# The server's warnings that do not mean that a part of the body was ignored. Any other
-# warning is a mistake.
+# Matches the harmless warnings of the server's parser. Any other warning means that a
+# part of the body was ignored, and is treated as an error.
 _HARMLESS = re.compile(r"check was read as .*\}$|weight 0 means|\S+ was changed to its")
 _FIELD_IN_WARNING = re.compile(
     r"(?:checks\S* does not count(?::|, as) (?=checks))?(\S+) (.*)"
@@ -41,7 +41,8 @@ _FIELD_IN_WARNING = re.compile(
 def checked(sent: Body, machine: str, warn: Warn) -> Body:
     """Return the body with the documented spellings. Raises InvalidField."""
     body = _renamed(sent, _FIELDS)
-    # An empty host is refused below: it is probably a variable that was not set.
+    # Use the machine's address only if the field is absent. An empty host is refused
+    # below: it is probably a variable that was not set.
     if "host" not in body:
         if not machine:
             raise invalid("host", NO_HOST)

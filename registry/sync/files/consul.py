@@ -117,7 +117,8 @@ def service(definition: Body, machine: str, warn: Warn) -> RegistrationRequest:
     if (weights := rest.child("Weights")).peek("Warning") not in (None, 1):
         weights.changed("Warning", "is not stored")
     inner, found = checks.definitions(sent), []
-    # In a file, `check` is numbered after `checks`.
+    # Default check ids are numbered in order. As in Consul's files, the single `check`
+    # comes after the list `checks`.
     inner.sort(key=lambda one: one is sent.child("Check"))
     for number, one in enumerate(inner, 1):
         default_id = checks.ID_PREFIX + read.consul_id + f":{number}" * (len(inner) > 1)
@@ -133,7 +134,7 @@ def top_level_check(definition: Body, machine: str, warn: Warn) -> NamedCheck:
 
 
 def body_of(request: RegistrationRequest, more: Sequence[NamedCheck]) -> Body:
-    """Return our body for a service and the top-level checks that count for it."""
+    """Return our body for a service, plus the top-level checks that apply to it."""
     fields = ("name", "host", "port", "tags", "metadata", "weight", *LABEL_NAMES)
     body = {name: value for name in fields if (value := getattr(request, name))}
     if named := (*request.checks, *more):
@@ -164,7 +165,8 @@ def _check(sent: Document, default_id: str, machine: str) -> NamedCheck:
     check_id = sent.text(key, limits.MAX_CHECK_ID_LENGTH) or default_id
     try:
         check = checks.translated(sent, check_id, Address(machine, 0))
-    except InvalidField as error:  # Reword: the API suggests a TTL, which files lack.
+    except InvalidField as error:
+        # Reword the error: it suggests a TTL check, which a file cannot have.
         detail = error.detail.replace("use TTL, ", "use ")
         detail = detail.replace("TTL must be > 0, or give", "HTTP is missing: give")
         raise InvalidField(detail, field=error.field) from None

@@ -1,9 +1,9 @@
 """Finds the service definitions in files, and merges them into one list. No I/O.
 
 A file is applied as a whole or not at all. Files are independent, with one exception: a
-top-level Consul check applies to services in other files of its folder. While that
-check cannot be read, those files count as unknown too, as their services would look
-healthy without it.
+top-level Consul check applies to services in other files of its folder. While the file
+with that check cannot be read, the other files are not applied either, as their
+services would look healthy without the check.
 """
 
 from collections import defaultdict
@@ -96,8 +96,8 @@ class File:
         self.may_hide_checks = False
         # A warning about the whole file.
         self._remark = ""
-        # True if the file is probably not meant for us. Any copies that it has still
-        # stay.
+        # True if the file is probably not meant for this sync. If the registry has
+        # copies from this file, they still stay.
         self._is_skipped = False
         self._cached: tuple[object, DefinedServices] = (None, DefinedServices())
 
@@ -111,10 +111,11 @@ class File:
 
     @classmethod
     def of(cls, name: str, content: bytes, *, had_definitions: bool = False) -> Self:
-        """Parse a file. A mistake becomes its ``problem``.
+        """Parse a file. A mistake in it is stored as the result's ``problem``.
 
-        Only some .hcl files hold definitions. So an empty or unreadable one is skipped,
-        unless it seems to have definitions, or an earlier version had some.
+        Not every .hcl file holds definitions. So an empty or invalid .hcl file is
+        skipped, unless it seems to have definitions, or an earlier version of it had
+        some.
         """
         is_hcl = name.lower().endswith(".hcl")
         try:

@@ -8,13 +8,13 @@ are.
    that does not happen within MAX_WAIT_S, only the files that keep changing are
    unknown.
 2. A file that is empty, broken, unreadable or open for writing is unknown. For the
-   first MAX_WAIT_S that a file is open, no copy is removed, as services may be moving
-   into it.
+   first MAX_WAIT_S that a file is open, no copy of any file is removed, as services may
+   be moving into the open file.
 3. A folder that is missing or has no definition file is an error.
 4. A file that disappears is unknown, as a deploy may bring it back. It counts as
-   deleted after MISSING_S in which no file has arrived, or else after MAX_MISSING_S. A
-   process may start during a deploy, so at first this also holds for files it has never
-   seen.
+   deleted once it is missing and no new file has appeared for MISSING_S, and at the
+   latest after MAX_MISSING_S. The sync may start during a deploy, so at startup the
+   same wait applies to files that it has never seen.
 """
 
 import math
@@ -55,8 +55,8 @@ _UNSEEN = ""
 class _Entry:
     stamp: Stamp
     since_s: float
-    # The file's previous name, which its copies still have if it was renamed while
-    # broken.
+    # The name under which the file was last applied. If the file was renamed while it
+    # was broken, its copies still carry this name.
     former_name: str
     # True if this version of the file, or the last readable one, had definitions.
     had_definitions: bool = False
@@ -95,7 +95,8 @@ class Folder:
         # For rule 4: the files that have disappeared, and when a file last arrived.
         self._missing: dict[str, _Missing] = {}
         self._arrived_s = -math.inf
-        # Maps the former name of each file in the last listing to ``had_checks``.
+        # Maps the ``former_name`` of each file in the last listing to whether the file
+        # may have had top-level checks.
         self._listed: dict[str, bool] = {_UNSEEN: False} if is_followed else {}
         # The last listing, and the inputs from which it was built.
         self._listing = SourceListing(())
@@ -216,7 +217,8 @@ class Folder:
             return _CHANGING
         path = os.path.join(self._path, name)
         try:
-            # It may have become a pipe since the scan.
+            # Open without blocking, as the file may have been replaced by a pipe since
+            # the scan.
             with open(path, "rb", opener=_without_waiting) as opened:
                 if self._writers.has_writer(path, opened.fileno()):
                     return _OPEN

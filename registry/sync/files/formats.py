@@ -24,7 +24,8 @@ MAX_EXPANDED_CHARS = 8 << 20
 Place = tuple[str | int, ...]
 
 _STRING = r'"(?:[^"\\\n]|\\.)*+"?'
-# These also match comments and other strings, so that nothing in them counts as a key.
+# The patterns for keys also match comments and other strings, so that no text inside a
+# comment or string is taken for a key.
 _JSON_OTHER = rf"{_STRING}|(?://|#).*|/\*(?s:.*?)(?:\*/|\Z)"
 _JSON_KEY = re.compile(rf"(?P<key>{_STRING})(?=\s*:)|{_JSON_OTHER}")
 _JSON_TOKEN = re.compile(rf"{_STRING}|[\w.+-]+|[][{{}}\n]")
@@ -32,7 +33,7 @@ _WITH_EXPONENT = re.compile(r"-?[0-9.]+[eE][+-]?[0-9]+")
 _TOML_WORD = rf"{_STRING}|'[^'\n]*'|[\w-]++"
 _TOML_OTHER = r'(?s:"""(?:\\.|.)*?"{3,5}|' + r"'''.*?'{3,5})|#.*"
 _TOML_KEY = re.compile(rf"{_TOML_OTHER}|(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}")
-# Values without quotes. A time in TOML may have a space.
+# Matches values without quotes. A date with a time in TOML may contain a space.
 _BARE = {
     "json": re.compile(rf"{_JSON_OTHER}|null|(?P<bare>[\w.+-]+)"),
     "toml": re.compile(
@@ -82,9 +83,9 @@ class Text:
             raise ValueError(self._with_line(str(error))) from None
 
     def as_typed(self) -> list[Any]:
-        """Return the documents with the values of fields as text: 1.10 is "1.10".
+        """Return the documents with each value as it was typed: 1.10 stays "1.10".
 
-        Raises ValueError if a repeated key of HCL would replace a value.
+        Raises ValueError if a key is repeated in HCL, and would replace a value.
         """
         if not self.documents:
             return []
@@ -156,10 +157,11 @@ def format_of(name: str, text: str) -> str:
 def _shaped(
     value: object, lists: tuple[str, ...], key: str = "", depth: int = 0
 ) -> object:
-    """Wrap or unwrap single objects, at any depth: only keys in ``lists`` hold lists.
+    """Normalize objects and lists of one object, at any depth.
 
-    An HCL block can mean an object or a list of one object. Consul also accepts such a
-    list as an object in JSON.
+    A key in ``lists`` gets a list, and any other key gets the object itself. This is
+    needed because an HCL block can mean either. Consul also accepts a list of one
+    object in place of an object in JSON.
     """
     if depth > MAX_DEPTH:  # Stop here: ``_plain`` refuses values this deep.
         return value

@@ -5,7 +5,8 @@ HCL 2, which has no commas or quoted keys in blocks and evaluates `${…}`, and 
 escapes wrong. The rules here are those of github.com/hashicorp/hcl, version 1.
 
 As in Consul, a repeated key adds its blocks or items to the earlier ones, and replaces
-an earlier text or number. So a block is a list of one object: see ``formats._shaped``.
+an earlier text or number. To allow that, each block is returned as a list of one
+object: see ``formats._shaped``.
 """
 
 import re
@@ -15,7 +16,7 @@ from typing import Any, cast
 
 from lark import Lark, Token, Transformer, UnexpectedCharacters, UnexpectedToken
 
-# The most lexer tokens in one file. Parsing that many takes a few seconds.
+# The maximum number of lexer tokens in one file. Parsing that many takes a few seconds.
 MAX_TOKENS = 200_000
 
 # `${…}` stays text. It may hold quotes, and braces up to three deep.
@@ -169,7 +170,7 @@ def _text(token: Token) -> str:
     if token.type == "HEREDOC":
         return _heredoc(token)
     try:
-        # As bytes, since \x and octal escapes stand for the bytes of UTF-8.
+        # Unescape as bytes, since \x and octal escapes stand for the bytes of UTF-8.
         return _ESCAPE.sub(_unescaped, token[1:-1].encode()).decode()
     except ValueError:
         cause = r"a backslash in a text must be doubled (\\)"

@@ -11,7 +11,7 @@ from registry.support.wording.visible import visible
 ENDINGS = (".json", ".hcl", ".yaml", ".yml", ".toml")
 MAX_ENTRIES = 10_000
 MAX_TOTAL_BYTES = 16 << 20
-# The most files that a warning names.
+# The maximum number of files that a warning names.
 MAX_NAMED = 8
 
 _HIDDEN_OR_BACKUP = re.compile(
@@ -72,8 +72,8 @@ class Scan:
         self.stamps: dict[str, Stamp] = {}
         # The files with other extensions.
         self.ignored: list[str] = []
-        # The folders that hold nothing but hidden files and backups, and no
-        # placeholder.
+        # The folders that hold nothing but hidden files and backups. A folder with a
+        # placeholder such as .gitkeep does not count.
         self.empty: set[str] = set()
         try:
             self._walk("", (os.stat(path),))

@@ -18,7 +18,8 @@ from registry.sync.source_listing import SourceListing, unique_name
 
 LOOK_EACH_S = 0.1
 LOOK_DEADLINE_S = 30.0
-# A large folder is scanned less often, to use only this share of a core when idle.
+# Scanning an unchanged folder may use at most this share of a core. So a large folder
+# is scanned less often.
 IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
 ADDRESS_EACH_S = 30.0
@@ -52,9 +53,10 @@ class FileSource(Source):
         machine, in_container = socket.gethostname(), is_in_container()
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
-        # The identity may contain only what this process's legitimate successor also
-        # has. A new container has the same arguments; the next run of a CI pipeline
-        # shares nothing.
+        # The identity decides which process may take over this sync, so it may contain
+        # only values that a legitimate successor also has. A new container has the same
+        # arguments, but another host name. The next run of a CI pipeline shares
+        # nothing, so a single run has no identity.
         if not once:
             place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
@@ -157,8 +159,8 @@ class FileSource(Source):
                 except Exception as error:
                     notify(error)
                 cost_s = time.thread_time() - began_s
-                # Use the cheaper of the last two scans, which has usually parsed
-                # nothing.
+                # Base the pause on the cheaper of the last two scans, which usually
+                # found no change and so parsed no file.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s

@@ -1,8 +1,9 @@
 """Detects whether a program has a file open for writing. Works only on Linux.
 
-The kernel refuses a read lease on such a file. That answer is exact, but only the owner
-of the file and root may ask. Other users learn from inotify that a file was modified
-and not closed since, which misses writes from before its folder was watched.
+The kernel refuses a read lease on such a file. That test is exact, but only the file's
+owner and root may take a lease. For other users we fall back to inotify, which shows
+that a file was modified and not closed since. That misses writes from before its folder
+was watched.
 """
 
 import ctypes
@@ -18,9 +19,11 @@ _MODIFY, _CLOSE_WRITE, _MOVE, _DELETE = 0x2, 0x8, 0xC0, 0x200
 _OVERFLOW, _EXCL_UNLINK = 0x4000, 0x4000000
 _WATCHED = _MODIFY | _CLOSE_WRITE | _MOVE | _DELETE | _EXCL_UNLINK
 _EVENT = struct.Struct("iIII")
-# Enough for the 16,384 events that the kernel queues by default, with usual names.
+# The read size for inotify. It holds the 16,384 events that the kernel queues by
+# default, if the file names have usual lengths.
 _READ_BYTES = 1 << 20
-# NFS and SMB also refuse a lease on a file that nobody writes. From <linux/magic.h>.
+# The file system types of NFS and SMB, from <linux/magic.h>. They refuse a lease even
+# on a file that no program writes.
 _REMOTE = (0x6969, 0xFF534D42, 0xFE534D42)
 
 
@@ -58,8 +61,9 @@ class Writers:
         """
         if sys.platform == "linux" and not self._is_remote(descriptor):
             try:
-                # A writer that opens the file now triggers a signal, and the default,
-                # SIGIO, would end the process.
+                # If a writer opens the file while we hold the lease, the kernel sends a
+                # signal. The default, SIGIO, would end the process, so choose a
+                # harmless signal.
                 fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)

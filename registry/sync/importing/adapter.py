@@ -2,7 +2,8 @@
 
 A ``SourceAdapter`` gives complete lists, and its properties say how the loop treats it.
 A ``MarkingAdapter`` can also write copies, with a key in their metadata as a mark. A
-service's own registration lacks the mark, so the command needs no memory between runs.
+service's own registration lacks the mark, so the command can recognize its copies
+without keeping any state between runs.
 """
 
 import asyncio
@@ -13,16 +14,17 @@ from typing import Any, Protocol
 
 from registry.client import Refused
 
-# The most instances that each side may list.
+# The maximum number of instances that the source, or this registry, may list.
 MAX_INSTANCES = 100_000
 # The timeout of the first request. It is short, so a wrong address is reported soon.
 FIRST_ANSWER_S = 3.0
 ANSWER_S = 10.0
-# Few requests go to the source at once, as it still serves production traffic.
+# The limits on concurrent requests to the source and to this registry. The source gets
+# few, as it still serves production traffic.
 CONCURRENT_QUESTIONS = 8
 CONCURRENT_REQUESTS = 32
-# How long a side may be unreachable, or an instance be missing at the source, before
-# the import gives up on it.
+# How long the source or this registry may be unreachable before the import ends. An
+# instance that is missing at the source for this long counts as removed.
 MAX_WAIT_S = 600.0
 NOT_FOUND = 404
 
@@ -32,7 +34,7 @@ Key = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registrant[D]:
-    """One instance, as one side lists it."""
+    """One instance, as the source or this registry lists it."""
 
     key: Key
     # The service name, host and port. Before schema 9, this registry lists only one of
@@ -41,12 +43,14 @@ class Registrant[D]:
     name: str
     service_id: str
     host: str
-    # Any type, as the earlier registry's port is not validated before it is copied.
+    # This may have any type, as the earlier registry's port is not validated before it
+    # is copied.
     port: object
     # Everything that is copied, in the source's format. If it changes, a marked copy is
     # written again.
     details: D
-    # Changes when the instance registers again, as after a restart of the source.
+    # A value that changes when the instance registers again, as after a restart of the
+    # source.
     stamp: str = ""
     copy_mark: str = ""
     export_mark: str = ""
@@ -54,7 +58,8 @@ class Registrant[D]:
     lease_s: float = 0.0
     # The time of the last heartbeat, if the API shows it.
     heartbeat: int = 0
-    # True for a copy to which its own service has sent a report.
+    # True for a copy whose service has reported a check to this registry itself, and so
+    # has moved here.
     is_claimed: bool = False
     # True if an election at the source has given it the tag ``leader``.
     is_elected: bool = False
@@ -77,7 +82,7 @@ def shared_places(records: Iterable[Registrant[Any]]) -> set[Key]:
 
 @dataclass(slots=True)
 class InstanceList[D]:
-    """All instances of one side."""
+    """All instances that the source, or this registry, lists."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
     # Other values in the list that a restart of the source would change or remove. They
@@ -112,11 +117,11 @@ Clock = Callable[[], float]
 class SourceAdapter[D](Protocol):
     """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
-    # True if a record's stamp reveals a restart of the source. Otherwise only a second
-    # list can rule out a restart, so the loop reads one at once.
+    # True if a record's ``stamp`` reveals a restart of the source. Otherwise only a
+    # second list can rule out a restart, so the loop reads the second list at once.
     has_stamps: bool = True
-    # If True, the loop gives up when this registry has failed for MAX_WAIT_S. If False,
-    # it never does, and it applies new lists even while renewals fail.
+    # If True, the loop ends when this registry has failed for MAX_WAIT_S. If False, the
+    # loop keeps running, and applies new lists even while renewals fail.
     gives_up_here: bool = True
     # True if SIGTERM stops the loop gracefully, as Ctrl-C does, instead of at once.
     handles_sigterm: bool = True
@@ -132,11 +137,11 @@ class SourceAdapter[D](Protocol):
     async def read_source(self) -> InstanceList[D]:
         """Return all instances of the source.
 
-        On failure, raise; never return nothing.
+        On failure, this must raise instead of returning an empty list.
         """
 
     async def read_here(self) -> InstanceList[D]:
-        """Return what this registry lists, if the copies are compared with it."""
+        """Return this registry's instances, for adapters that compare with them."""
         return InstanceList()
 
     async def count_hidden(self) -> int:
@@ -151,7 +156,8 @@ class SourceAdapter[D](Protocol):
 class MarkingAdapter[D](SourceAdapter[D], Protocol):
     """An adapter for an API that both sides speak, so it can read and write both."""
 
-    # True if this registry can hold all instances at one address, as of `read_here`.
+    # True if this registry can hold several instances of a service at one address.
+    # `read_here` updates it.
     separates: bool
 
     def sharing(self, record: Registrant[D]) -> Registrant[D]:
@@ -176,10 +182,11 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
         """Deregister a copy."""
 
     async def release(self, record: Registrant[D], *, is_listed: bool) -> str:
-        """Remove what the import added to an instance that has moved; return a note.
+        """Hand a copy over to its service, which now talks to this registry itself.
 
-        ``record`` is the version that was copied last. ``is_listed`` is True if the
-        source still has the instance.
+        This removes what the import added to the instance, and returns a note for the
+        user. ``record`` is the version that was copied last. ``is_listed`` is True if
+        the source still has the instance.
         """
 
     def has_leader_tag(self, record: Registrant[D]) -> bool:

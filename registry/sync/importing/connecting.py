@@ -62,8 +62,9 @@ class Options:
 async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> str:
     """Detect the kind of a server by probing it. If in doubt, return EARLIER.
 
-    For a server that does not respond, return ``silent``; the first read then reports
-    the cause. No token is sent, as it is not known yet which would be right.
+    ``silent`` is the kind to return if the server does not respond. The first read then
+    reports the cause. No token is sent, as it is not known yet which token would be
+    right.
     """
     async with ApiTransport(AGENT, tls=tls) as transport:
         side = Side([source.url], transport)
@@ -73,7 +74,8 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
         except RegistryError:
             return silent
         with suppress(RegistryError):
-            # Our own registry serves all three APIs, and refuses with problem+json.
+            # A registry like ours serves all three APIs, and is read through its own.
+            # It is recognized by a list, or by a problem+json refusal.
             is_list = reply.status == 200 and reply.body.lstrip()[:1] in (b"{", b"[")
             if is_list or reply.is_our_refusal:
                 return EARLIER
@@ -106,8 +108,8 @@ async def connected(
     options: Options, report: Report, warn: Warn, clock: Clock = now_s
 ) -> AsyncIterator[Run[Any]]:
     """Build the run for the source's kind. Raises RegistryError or UnusableSetting."""
-    # Each side has its own connections, credentials and authorities, and no redirect
-    # is followed. So no secret reaches the other side.
+    # The source and this registry each get their own connections, credentials and CAs,
+    # and no redirect is followed. So neither gets the other's secrets.
     async with (
         ApiTransport(AGENT, authorization=options.token, tls=options.own_tls) as here,
         ApiTransport(AGENT, tls=options.tls) as there,

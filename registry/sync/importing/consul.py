@@ -9,8 +9,8 @@ same id, and the import reports its results. The import's outputs begin with
 moved here.
 
 A node's checks and maintenance become one more check of each copy, which ends with the
-copy. A separate record for the machine would outlast the import, and hide moved
-services.
+copy. A separate record for the machine would outlast the import, and could keep
+services that have moved here off the list.
 """
 
 import ipaddress
@@ -46,7 +46,8 @@ from registry.sync.importing.sides import DENIED, ApiAdapter, Side
 from registry.sync.importing.source import TOKEN_SETTING
 
 API = "Consul"
-# The TTL of a copy's checks. It must also cover the gaps in the service's own reports.
+# The TTL of a copy's checks. Once the service has moved here, its own reports must also
+# fit into this TTL.
 TTL_S = 300.0
 # A copy that gets no reports is removed this long after its checks have failed.
 REMOVE_AFTER_S = 3600.0
@@ -75,7 +76,8 @@ _SERVERS = "consul"
 # Consul's limits on metadata keys and values.
 _META_KEY = re.compile("(?!consul-)[A-Za-z0-9_-]{1,128}")
 _MAX_META_BYTES = 512
-# The statuses besides 200 with which `agent/health/service/id` reports a result.
+# The statuses besides 200 that `agent/health/service/id` uses for normal results: 404
+# for not found, 429 for warning, and 503 for critical.
 _FOUND_OR_NOT = (NOT_FOUND, 429, 503)
 
 
@@ -122,7 +124,10 @@ class _Check(msgspec.Struct, rename="pascal"):
 
 
 class _Health(msgspec.Struct, rename="pascal"):
-    """An element of `health/service`. The agent's paths show no node."""
+    """An element of the response of `health/service`.
+
+    The responses under `agent/` have the same form, but no node.
+    """
 
     service: _Service
     node: _Node = msgspec.field(default_factory=_Node)
@@ -138,7 +143,8 @@ class Check:
     status: str
     # True for a TTL check. False if Consul's agent runs the check itself.
     is_reported: bool
-    # Not compared, as it often contains a timestamp. The next renewal copies it.
+    # The output is not compared, as it often contains a timestamp. A new output is
+    # copied with the next renewal.
     output: str = field(compare=False)
 
 
@@ -151,7 +157,8 @@ class ConsulDetails:
     checks: tuple[Check, ...]
     # The reason for the maintenance; None outside maintenance.
     maintenance: str | None
-    # The address of the client that the copy belongs to.
+    # The IP address on whose behalf the copy is registered: usually that of the
+    # service's node.
     origin: str = field(compare=False)
     # The datacenter of its node.
     datacenter: str = field(default="", compare=False)
@@ -165,7 +172,8 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     # The ids that services have registered here themselves.
     _own_ids: set[str]
-    # The client address of each existing copy. A copy keeps the one it was made with.
+    # The client address of each existing copy. A copy keeps the address that it was
+    # first registered from.
     _origins: dict[Key, str]
 
     def advice(self, status: int) -> str:
@@ -173,13 +181,13 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     async def _list_source(self) -> InstanceList[ConsulDetails]:
         listing = await _read(self.there, is_source=True)
-        # Consul silently filters the list for a client without a token. A missing
-        # service `consul` reveals that, except at a registry like ours, which never has
-        # one.
+        # Consul silently filters the list for a client without a token. We detect that
+        # because Consul's own service `consul` is then missing. A registry like ours
+        # never lists that service, so skip the test there.
         if not self.is_like_ours and not listing.witnesses and not listing.gaps:
             listing.gaps.append(NO_SERVERS)
-        # Nodes may share an address. Give them made-up ones, or their services with
-        # equal ids would replace each other.
+        # Nodes may share an IP address. Give such nodes made-up addresses. Otherwise
+        # their services with equal ids would replace each other.
         records = listing.records
         uses = Counter((e.details.origin, e.service_id) for e in records.values())
         for key, record in records.items():
@@ -189,9 +197,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         return listing
 
     async def read_source(self) -> InstanceList[ConsulDetails]:
-        """Read the source, and mark elected leaders, which Consul's API does not."""
+        """Read the source, and set ``is_elected``, which Consul's API cannot show."""
         listing = await super().read_source()
-        if not self._last_id:  # Only a registry like ours holds elections.
+        # Only a registry like ours has a cluster id, and holds elections.
+        if not self._last_id:
             return listing
         tagged = [*filter(self.has_leader_tag, listing.records.values())]
         names = {record.name for record in tagged}
@@ -234,7 +243,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         return copy.copy_mark.partition(" ")[0] == self.source.name
 
     async def find(self, record: ConsulRecord) -> ConsulRecord | None:
-        """Find the instance by its id: after a restart here, its port may differ."""
+        """Find the instance by its id alone, as a restart may change its port."""
         found = await self._with_id(record)
         if found is None or found.key == record.key:
             return found
@@ -245,7 +254,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         return found
 
     async def _with_id(self, record: ConsulRecord) -> ConsulRecord | None:
-        """Look up the id as the record's node would. It may find another service."""
+        """Look up the record's id on behalf of its node.
+
+        The result may belong to another service that has the same id.
+        """
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
         headers = _on_behalf_of(self._origins.get(record.key, record.details.origin))
         reply = await self.here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
@@ -257,7 +269,8 @@ class Consul(ApiAdapter[ConsulDetails]):
         if copy is None:
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
-        # Register a failing copy again, as that restarts REMOVE_AFTER_S.
+        # Register a failing copy again. That restarts its REMOVE_AFTER_S timer, so it
+        # is not removed.
         is_failing = _is_failing(record)
         if copy is None or is_failing or _defined(copy.details) != _defined(details):
             await self._register_copy(details, origin, is_new=copy is None)
@@ -319,7 +332,9 @@ class Consul(ApiAdapter[ConsulDetails]):
             return await self._end_maintenance(record, found, is_listed=is_listed)
         if found.key != record.key:
             return ""
-        if not found.is_claimed:  # Its service has registered from another address.
+        # The copy's service has registered here from another address, so the copy is
+        # not needed.
+        if not found.is_claimed:
             await self.remove(found)
             return ""
         if record.is_elected:
@@ -371,7 +386,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         )
 
     def export_key(self, record: ConsulRecord) -> Key:
-        """Use a new node, as an agent removes unknown services from its own node."""
+        """Return a made-up node for the export.
+
+        On a real node, Consul's agent would remove the service as unknown.
+        """
         host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
         return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
 
@@ -421,8 +439,8 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
     async def read_service(name: str) -> None:
         found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
         records = [_record(health, is_source=is_source) for health in found or ()]
-        # Consul returns all spellings of the name. Keep only this one, as the others
-        # are read separately.
+        # Consul returns the instances of all spellings of the name, ignoring case. Keep
+        # only this spelling, as the others are read separately.
         records = [one for one in records if one.name == name or one.name not in names]
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
@@ -543,7 +561,7 @@ def _defined(details: ConsulDetails) -> object:
 def _node_check_id(service_id: str) -> str:
     """Return the id of the check that summarizes a copy's node.
 
-    A check with this id is dropped when the service registers its own checks.
+    The registry drops a check with this id when the service registers its own checks.
     """
     return f"service:{service_id}:0"
 
@@ -551,8 +569,9 @@ def _node_check_id(service_id: str) -> str:
 def _definition(check: Check) -> dict[str, str]:
     """Return the definition of a copy's TTL check.
 
-    A check that the service reports starts as critical. A passing one would have no
-    output, which would look like a report from the service.
+    If the service itself can report the check, the check starts as critical. Starting
+    as passing would give it an empty output, which would look like a report from the
+    service.
     """
     return {
         "CheckID": check.id,

@@ -35,8 +35,8 @@ from registry.sync.importing.losses import GONE
 from registry.wire.explanations import Why
 from registry.wire.reading import decode
 
-# A heartbeat is recent for this long: two of the heartbeat intervals that the earlier
-# registry documents.
+# A heartbeat counts as recent for this long. It is twice the heartbeat interval that
+# the earlier registry documents.
 FRESH_S = 60.0
 # The fields of an instance, besides its address, that are copied.
 FIELDS = (
@@ -54,7 +54,8 @@ _SPELLINGS = Names(
     also={"id": "service_id"},
 )
 _HEALTHY = ("healthy", "up", "passing")
-# Unix times from this value on are milliseconds: as seconds, it is the year 5138.
+# A Unix time at or above this value is read as milliseconds. Read as seconds, it would
+# be the year 5138.
 _FIRST_MS = 1e11
 ONE_FOR_EACH_ADDRESS = (
     "its own API shows one instance for each address. Copy those of Consul's or"
@@ -72,7 +73,8 @@ class EarlierDetails:
     # True if the last heartbeat was recent, by the source's clock. If such a
     # registration disappears, it was deregistered and did not expire.
     is_fresh: bool
-    # A list shows only the results of named checks, so they cannot be copied.
+    # True if the registration has named checks. They cannot be copied, because a list
+    # shows only their results.
     has_named_checks: bool
 
 
@@ -97,12 +99,17 @@ class Earlier(SourceAdapter[EarlierDetails]):
         )
         # How many registrations the last list had.
         self._listed = 0
-        # If the source is a registry like ours: how many each service had in that list.
+        # The number of registrations of each service in the last list. Filled only if
+        # the source is a registry like ours.
         self._addresses: Counter[str] = Counter()
         self._is_like_ours = False
 
     async def read_source(self) -> InstanceList[EarlierDetails]:
-        """Read the list. Replaced registrations only serve as restart witnesses."""
+        """Read the list.
+
+        A registration whose address another service has taken is not copied. Its id is
+        returned only in ``witnesses``, to help detect a restart.
+        """
         found = await self._read()
         self._listed = len(found)
         if self._is_like_ours:
@@ -164,7 +171,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
             return 0
 
     async def _count_unlisted_instances(self) -> int:
-        """Count with `why`, since a registry like ours lists each address only once."""
+        """Count with `GET /why`, as a registry like ours lists each address once."""
         unlisted = []
 
         async def count(name: str) -> None:
@@ -314,8 +321,9 @@ def _time(text: str) -> datetime:
 def without_replaced(found: Collection[EarlierRecord]) -> list[EarlierRecord]:
     """Leave out registrations whose address another service has taken over.
 
-    Such a registration is dead, but stays listed until it expires. Its copy could take
-    the address back (``registration.exclusive_address``).
+    Such a registration is dead, but stays listed until it expires. Copying it could end
+    the new service's registration here, if addresses are exclusive
+    (``registration.exclusive_address``).
     """
     owning = (one for one in found if one.details.is_fresh and one.port != 0)
     owners = {(one.host, one.port): one.name for one in owning}

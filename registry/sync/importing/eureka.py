@@ -1,7 +1,8 @@
 """Eureka's API for `registry import`.
 
 A copy is the source's own document of the instance, with a mark in its metadata. The
-time of its last heartbeat tells whether its service renews it, too.
+time of the copy's last heartbeat shows whether the service itself has begun to renew
+it.
 """
 
 from collections.abc import Iterable
@@ -34,21 +35,22 @@ HERE = "/eureka"
 LIST_S = 30.0
 # Eureka's defaults.
 LEASE_S, RENEWAL_S = 90, 30
-# With this suffix, an export never replaces its service's registration at the source.
+# The suffix of an export's id. With it, an export never replaces the service's own
+# registration at the source.
 EXPORT_SUFFIX = ":registry"
 # Values that mean "no override". An override to UP shows in the status, and is not
 # copied.
 _NO_OVERRIDE = (None, "UNKNOWN", "UP")
-# Our own `/eureka/` shows this lease for a registration without one.
+# Our own `/eureka/` shows this lease length for a registration that never expires.
 _ENDLESS_S = 2**31 - 1
 _NO_LOGIN = 401
 # Metadata that opts a copy out of exclusive addresses: it neither replaces other
 # services at its address, nor is replaced by them.
 _SHARES_ADDRESS = {"registry.exclusive": "false"}
 
-# Fields that a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out
-# of date when its service moves, the heartbeat's value differs, and the client
-# registers again.
+# The fields that a server writes itself, and that are not copied. `lastDirtyTimestamp`
+# is copied on purpose. If a copy is outdated when its service moves here, the service's
+# heartbeat carries a different timestamp, and the client then registers again.
 _NOT_COPIED = (
     "actionType", "isCoordinatingDiscoveryServer", "lastUpdatedTimestamp",
     "overriddenStatus", "overriddenstatus",
@@ -137,7 +139,7 @@ class Eureka(ApiAdapter[EurekaDetails]):
     _newest: set[Key]
 
     def advice(self, status: int) -> str:
-        """Return advice without a sample URL, whose login would be redacted."""
+        """Return advice for a refusal. It has no sample URL, as logins are redacted."""
         if status not in DENIED:
             return ""
         advice = "write its user and password into the URL, as in defaultZone"
@@ -153,12 +155,12 @@ class Eureka(ApiAdapter[EurekaDetails]):
     async def _list_source(self) -> InstanceList[EurekaDetails]:
         """List the source, without the dead instances that it still lists.
 
-        In self-preservation, Eureka keeps them for good.
+        In self-preservation, Eureka never removes dead instances.
         """
         reply = await self.there.listing("/apps/", within_s=LIST_S)
         listing = _listing(reply)
-        # A registry like ours does not update heartbeat times in its list, so skip the
-        # test.
+        # A registry like ours does not update the heartbeat times in its list, so skip
+        # the test for dead instances.
         time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
         alive = []
         for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
@@ -177,7 +179,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
         return (service_id_of(record.name, record.service_id),)
 
     def _datacenter_of(self, record: EurekaRecord) -> str:
-        # Eureka's own ids may contain the mark, so only the last one counts.
+        # Eureka's own ids may contain "@", so only the last "@" separates the
+        # datacenter.
         _, mark, there = record.service_id.rpartition(MARK)
         return there if mark else ""
 
@@ -197,7 +200,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
-            # This may be a former id of the newest instance, which its copy would hide.
+            # This may be a former id of the newest instance at this address. Its copy
+            # would be listed in place of that instance.
             raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
@@ -225,7 +229,9 @@ class Eureka(ApiAdapter[EurekaDetails]):
         found = await self.find(record)
         if found is None:
             return ""
-        if found.copy_mark:  # Its service may have added to the metadata.
+        # Register it again without the import's mark. Keep the current metadata, to
+        # which the service may have added.
+        if found.copy_mark:
             metadata = {"metadata": found.details.instance["metadata"]}
             await self._register(record.key, _registered(record.details) | metadata)
         override = record.details.override
@@ -263,14 +269,16 @@ class Eureka(ApiAdapter[EurekaDetails]):
             "instanceId": instance_id,
             "leaseInfo": _lease_info(RENEWAL_S, LEASE_S),
         }
-        # Monitors at the source would probe these URLs, and could never log in.
+        # Drop URLs whose password was redacted. Monitors at the source would probe
+        # them, and could never log in.
         for field in ("healthCheckUrl", "secureHealthCheckUrl"):
             if has_hidden(str(instance.get(field))):
                 del instance[field]
                 instance["metadata"].pop("registry.check", None)
         # Eureka would ignore a registration with an older timestamp.
         instance.pop("lastDirtyTimestamp", None)
-        # Eureka also ignores a registration that changes between this status and UP.
+        # Eureka ignores a registration that changes the status between OUT_OF_SERVICE
+        # and UP, so use DOWN.
         if instance.get("status") == "OUT_OF_SERVICE":
             instance["status"] = "DOWN"
         await self.there.ask("POST", _path((app,)), {"instance": instance})

@@ -20,7 +20,8 @@ from registry.sync.importing.adapter import (
     reporting,
 )
 
-# How often exports are renewed. This also retries refused ones, and finds lost ones.
+# How often exports are renewed. A renewal also retries refused exports, and finds
+# exports that the source has lost.
 RENEW_EVERY_S = 30.0
 # What became of an export.
 EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
@@ -85,7 +86,8 @@ class Exports[D]:
             export.record, export.result, export.note = record, result, note
             export.due_s = self._now_s() + RENEW_EVERY_S
 
-        # A leader comes last, so that its predecessor has lost the tag by then.
+        # Export leaders last, so that a former leader has lost the tag ``leader`` by
+        # then.
         leaders = {k for k, one in wanted.items() if self._adapter.has_leader_tag(one)}
         others = [key for key in wanted if key not in leaders]
         with reporting(self._events, self._report):

@@ -3,8 +3,8 @@
     source -> read -> compare with this registry, copy      renew the copies
                         +-> with --both-ways: export
 
-Reading, copying and exporting are three tasks, so that if one side hangs, no lease
-expires on the other side.
+Reading, copying and exporting are three tasks. So if the source hangs, no lease expires
+in this registry, and vice versa.
 """
 
 import asyncio
@@ -158,8 +158,8 @@ class Run[D]:
         raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
-        # Measure against the source's last response, since this registry is read only
-        # after one.
+        # Compare with the time of the source's last response, not with the current
+        # time. This registry is read only after a new list has come from the source.
         while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):
@@ -174,7 +174,10 @@ class Run[D]:
             await asyncio.sleep(LOOK_EVERY_S / 2)
 
     async def _try(self, what: str, step: Callable[[], Awaitable[None]]) -> bool:
-        """Warn when a step's problem begins, changes or ends; False if it failed."""
+        """Run a step, and return False if it fails.
+
+        A warning is shown when the step's error first appears, changes or goes away.
+        """
         problem = ""
         try:
             await step()

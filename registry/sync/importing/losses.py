@@ -18,9 +18,9 @@ def can_separate(upgrade: Upgrade) -> bool:
 
 
 def is_loss(cause: str, *, is_shared: bool) -> bool:
-    """True if a copy was removed by other copies, not by an operator or new service.
+    """True if a copy was ended by other copies, not by an operator or a new service.
 
-    ``is_shared``: the source lists another service at the copy's address.
+    ``is_shared`` means that the source lists another service at the copy's address.
     """
     return kind_of(cause) is CauseKind.DISPLACED or (
         is_shared and kind_of(cause) is CauseKind.REPLACED

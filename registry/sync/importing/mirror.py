@@ -1,8 +1,9 @@
-"""Keeps copies of a source's instances, until each has moved here.
+"""Keeps a copy of each instance of a source, until the instance has moved here.
 
-``Sightings`` decides which instances have left the source. ``Mirror`` is what the loop
-drives. ``MarkedMirror`` has the rules for marked copies, and ``moving`` has those for
-the earlier registry. ``transitions`` has the states of an instance under both.
+``Sightings`` decides which instances have left the source. ``Mirror`` is the base class
+that the import's loop calls. ``MarkedMirror`` has the rules for copies from Consul and
+Eureka, and ``moving`` has the rules for copies from the earlier registry.
+``transitions`` defines the states of an instance for both.
 """
 
 from abc import ABC, abstractmethod
@@ -42,7 +43,7 @@ ONLY_THERE = (
 
 @dataclass(slots=True)
 class _Sighting:
-    """The numbers of the first and the last list that contained an id."""
+    """The sequence numbers of the first and the last list that contained an id."""
 
     first: int
     last: int
@@ -51,11 +52,11 @@ class _Sighting:
 class Sightings:
     """Decides from a series of lists which services have left the source.
 
-    A source may keep its services in memory. After a restart it lists none, or the few
-    that have registered again, and no service may be ended for that. So a missing
-    service has left only if there is a witness: a service that was listed before the
-    missing one was last seen, and is still listed. There was no restart in between, as
-    that would have removed the witness, too.
+    A source may keep its services only in memory. After a restart it lists none, or the
+    few that have registered again, and the missing services must not be ended for that.
+    So a missing service has left only if there is a witness: another service that was
+    listed before the missing service was last seen, and is still listed. The witness
+    proves that there was no restart, as a restart would also have removed the witness.
     """
 
     def __init__(self) -> None:
@@ -96,7 +97,7 @@ class Tracked[D]:
     """An instance of the source, and what became of it here."""
 
     record: Registrant[D]
-    # When the source listed it last.
+    # The time at which the source last listed the instance.
     seen_s: float
     state: State = State.NEW
     note: str = ""
@@ -119,9 +120,11 @@ class Tracked[D]:
     # A copy from a former run is not removed before this time. Its service may have
     # moved here, and needs time to show that.
     spared_until_s: float = 0.0
-    # True if the copy exists here, but another id at its address is listed instead.
+    # True if the copy exists here, but is not listed because another id has its
+    # address.
     is_hidden: bool = False
-    # Set while the copy is lost: see ``MarkedMirror._circumstances``.
+    # Set while the copy is lost: the circumstances that must change before it is copied
+    # again. See ``MarkedMirror._circumstances``.
     lost_under: tuple[bool, str] | None = None
 
 
@@ -154,7 +157,7 @@ class Mirror[D](ABC):
             await for_each(due, self._renew)
 
     async def drop_leader_tags(self) -> None:
-        """Remove the tag ``leader`` from elected copies, which outlive the command."""
+        """Remove the tag ``leader`` from elected copies, before the command ends."""
         return
 
     def outlook(self) -> str:
@@ -188,7 +191,7 @@ class Mirror[D](ABC):
             self._events.append(ImportEvent(tracked.record, tracked.state, note))
 
     def _keep_last_events(self) -> None:
-        """Keep only each instance's last event, as reading back may correct one."""
+        """Keep only each instance's last event, which may correct an earlier one."""
         self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
@@ -199,13 +202,15 @@ class MarkedMirror[D](Mirror[D]):
                                 +- it is deregistered here                 -> ENDED
                                 +- the source has ended it                 -> LEFT
 
-    The lists only select the instances to examine. Before each write the copy is read
-    again, so that a registration that a service has just made is neither replaced nor
-    ended. An instance that has moved or ended is copied again only if it is missing
-    here and registers again at the source.
+    The lists of the source and of this registry only select the instances to examine.
+    Before each write, the copy is read again. That way, the import never replaces or
+    ends a registration that the service itself has just made. An instance that has
+    moved or ended is copied again only if it is missing here and registers again at the
+    source.
 
     A 200 response does not prove that a copy is there: the next copy may end or hide
-    it. So new copies are read back before they are reported, and a lost one is REFUSED.
+    it. So new copies are read back before they are reported, and a copy that has
+    vanished gets the state REFUSED.
 
     A copy has an elected leader's tag only while this run is following the source.
     """
@@ -253,7 +258,8 @@ class MarkedMirror[D](Mirror[D]):
             for key, tracked in self._tracked.items()
         ]
         with reporting(self._events, self._report):
-            # A leader comes last, so that its predecessor has lost the tag by then.
+            # Handle leaders last, so that a former leader has lost the tag ``leader``
+            # by then.
             for is_elected in (False, True):
                 some = [p for p in pairs if p[0].record.is_elected == is_elected]
                 work = (pair for pair in some if self._needs_work(*pair))
@@ -314,7 +320,8 @@ class MarkedMirror[D](Mirror[D]):
     def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:
         """Return what must change before a lost copy is made again.
 
-        Without that, the copies would keep replacing each other.
+        If lost copies were made again unconditionally, the copies at one address would
+        keep replacing each other.
         """
         return self._adapter.separates, tracked.record.stamp
 
@@ -325,8 +332,9 @@ class MarkedMirror[D](Mirror[D]):
         time_s = self._now_s()
         listed = [*map(_sighted, there.records.values()), *there.witnesses]
         if not self._has_looked:
-            # Count the first list twice, so that its instances are witnesses at once.
-            # That is safe, as a restart while it was read would change their stamps.
+            # Count the first list twice, so that its instances can serve as witnesses
+            # (see ``Sightings``) at once. That is safe, as a restart while the list was
+            # read would change their stamps.
             self._sightings.add(listed)
             self._adopt(e for k, e in here.records.items() if k not in there.records)
         left = set(self._sightings.add(listed))
@@ -351,10 +359,10 @@ class MarkedMirror[D](Mirror[D]):
                 del self._tracked[key]
 
     def _adopt(self, unlisted: Iterable[Registrant[D]]) -> None:
-        """Watch the copies from a former run that the source no longer lists.
+        """Track the copies from a former run that the source no longer lists.
 
-        Their services move here, or their leases end. They are not removed at once, as
-        the source may have been restarted.
+        Either their services move here, or their leases end. The copies are not removed
+        at once, as the source may just have been restarted.
         """
         for copy in unlisted:
             if copy.copy_mark and self._adapter.is_from_source(copy):
@@ -417,13 +425,15 @@ class MarkedMirror[D](Mirror[D]):
         tracked.lost_under = None
         copy = await self._adapter.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
-            # Before schema 9, a copy could hide the instance that lives at its address.
+            # Before schema 9, a copy could be listed in place of the real instance at
+            # its address. So remove the copy.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
-            # The source lists the local instance, too, as a separate one.
+            # The source also lists the local instance, so the two are different
+            # instances.
             if local.key in self._tracked:
                 self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
-            else:  # Its service has registered under a new id.
+            else:  # The copy's service has registered here under a new id.
                 self._let_go(tracked, Trigger.TAKEN_OVER, "")
         elif any(one is not None and not one.copy_mark for one in (copy, local)):
             await self._release(tracked)
@@ -465,8 +475,8 @@ class MarkedMirror[D](Mirror[D]):
         record = tracked.record
         is_adopted = copy is not None and self._allows(tracked, Trigger.FOUND_HERE)
         if tracked.written is None or copy is None:
-            # Mark it first, in case the write fails: another copy may replace this one
-            # between the write's steps.
+            # Mark the copy for reading back before writing it. The write may fail
+            # halfway, if another copy replaces this one between its steps.
             self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:

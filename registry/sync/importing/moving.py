@@ -2,14 +2,15 @@
 
     look: copy new services, end those that left     renew: keep copied leases alive
 
-A copy has its service's id, so a client that sends its heartbeats here after the switch
-is known. It has no mark, and it is written once. Fields that this registry refuses are
-left out and reported. A copy that has ended here is not made again.
+A copy has the same id as at the source, so this registry recognizes the heartbeats of a
+client that has switched over. A copy has no mark in its metadata, and is written only
+once. Fields that this registry refuses are left out and reported. A copy that has ended
+here is not made again.
 
 The import renews a copy's lease until the service's own first heartbeat or passing
 check here. If the earlier registry is unreachable or has forgotten the service, the
-renewals go on for at most ten minutes. A heartbeat revives an ended registration, so
-none is sent for a copy whose address another service has taken.
+renewals go on for at most ten minutes. A heartbeat revives an ended registration, so no
+heartbeat is sent for a copy whose address another service has taken.
 """
 
 from contextlib import suppress
@@ -77,7 +78,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         warn: Warn,
         clock: Clock,
     ) -> None:
-        """``health_endpoint`` is tried for services that have no known endpoint.
+        """``health_endpoint`` is tried for services without a known endpoint.
 
         ``probes`` sends those requests to the services, so it must not carry our token.
         """
@@ -98,7 +99,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
         is_first, self._has_looked = not self._has_looked, True
         ids = [one.service_id for one in there.records.values()] + there.witnesses
         self._shared = shared_places(there.records.values())
-        # Stop renewing it. It expires here unless it has moved.
+        # Stop renewing a registration that another service has replaced at the source.
+        # Its copy expires here, unless its service has moved here.
         for replaced in there.witnesses:
             self._tracked.pop((replaced,), None)
         with reporting(self._events, self._report, even_if_empty=is_first):
@@ -107,7 +109,10 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._end(self._sightings.add(ids), len(ids))
 
     async def _read_back(self) -> None:
-        """Confirm the copies at addresses where a new copy may have replaced others."""
+        """Check that the copies still exist at the addresses of new copies.
+
+        A new copy may have replaced others at its address.
+        """
 
         async def confirm(tracked: Tracked[EarlierDetails]) -> None:
             state = await self._state(tracked.record)
@@ -131,7 +136,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
             # Through our own API, one service's ids at one address always form one
-            # instance.
+            # instance. So the schema matters only if another service replaced the copy.
             is_replaced = kind_of(cause) is CauseKind.REPLACED
             separates = not is_replaced or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
@@ -186,7 +191,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
     async def _successor(self, record: EarlierRecord) -> str:
         """Return another service that has this address here, or ''.
 
-        It does not count if the source has several services at the address, too.
+        Returns '' if the source also has several services at the address.
         """
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
@@ -234,8 +239,9 @@ class EarlierMirror(Mirror[EarlierDetails]):
     async def _end(self, left: list[str], listed: int) -> None:
         """End services that were deregistered at the earlier registry.
 
-        Services that expired there may have moved already, or be dead. And a service
-        that is not listed may only be unhealthy. Those stay as long as they live here.
+        Other missing services are not ended. A service that expired there may already
+        have moved here, and a service that is not listed there may only be unhealthy.
+        Their copies stay until their leases here expire.
         """
         gone = [self._tracked.pop((one,)) for one in left if (one,) in self._tracked]
         deregistered = [
@@ -285,7 +291,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
         """Return the log index of the registration, and a note on what it lacks."""
         details, fields = record.details, dict(record.details.fields)
         notes = [WITHOUT_NAMED_CHECKS] if details.has_named_checks else []
-        # A health endpoint that answers must not overrule a named check that fails.
+        # Add no default health endpoint to an unhealthy service with named checks. A
+        # passing endpoint would overrule the named check that fails.
         may_guess = self._health_endpoint and (
             details.is_healthy or not details.has_named_checks
         )
@@ -297,7 +304,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
                     f"no answer at {self._health_endpoint}, so it needs heartbeats"
                 )
         for name in ("health_endpoint", "check"):
-            # A check without its secret could never log in.
+            # Drop a check whose password the source has redacted: it could never log
+            # in.
             if redaction.has_hidden(str(fields.get(name))):
                 del fields[name]
                 notes.append(f"without {name}, whose secret the source hides")
@@ -326,8 +334,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
     async def _can_be_checked(self, record: EarlierRecord) -> bool:
         """True if the default health endpoint should be used for this service.
 
-        A healthy service must respond there. An unhealthy one always gets the check,
-        which it needs to recover.
+        A healthy service must respond at that endpoint. An unhealthy service always
+        gets the check, because it could not become healthy without one.
         """
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True

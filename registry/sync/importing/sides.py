@@ -40,7 +40,8 @@ from registry.wire.instances import Service
 from registry.wire.reading import decode
 
 CONNECT_S = 3.0
-# The pause after all addresses of a side have been tried.
+# The pause before a retry, after all addresses of the source or the registry have
+# failed.
 PAUSE_S = 0.5
 MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
@@ -64,7 +65,10 @@ class SourceResponse:
 
     @property
     def is_json(self) -> bool:
-        """False for the errors of our `/v1/` and `/eureka/`, and of most proxies."""
+        """True if the response is JSON.
+
+        The errors of our `/v1/` and `/eureka/`, and of most proxies, are not JSON.
+        """
         return self.headers.get("Content-Type", "").startswith("application/json")
 
     @property
@@ -152,7 +156,8 @@ class Side:
     The client's ``Asker`` does not fit here: it expects our own API's responses.
     """
 
-    # The address that responded last comes first: only it surely has our writes.
+    # The address that responded last comes first, because only that replica is sure to
+    # have applied our writes.
     urls: list[str]
     transport: ApiTransport
     # The login for the source. This registry's token comes from the transport.
@@ -202,7 +207,7 @@ class Side:
             await asyncio.sleep(PAUSE_S)
 
     async def listing(self, path: str, *, within_s: float = ANSWER_S) -> SourceResponse:
-        """GET a list. Raises Unavailable, too, if the list may be out of date."""
+        """GET a list. Raises like ``ask``, and Unavailable if the list may be stale."""
         for _ in range(len(self.urls)):
             reply = await self.ask("GET", path, within_s=within_s)
             if not reply.is_leaderless:
@@ -285,7 +290,7 @@ class ApiAdapter[D](MarkingAdapter[D]):
 
     @abstractmethod
     def _datacenter_of(self, record: Registrant[D]) -> str:
-        """Return the datacenter that the id names, if it is a stand-in's id."""
+        """Return the datacenter that a failover instance's id names, or ''."""
 
     async def _drop_stand_ins(self, listing: InstanceList[D], side: Side) -> None:
         """Drop a failover's remote instances, whose copies would look local."""
@@ -314,7 +319,7 @@ class ApiAdapter[D](MarkingAdapter[D]):
         return ""
 
     async def read_source(self) -> InstanceList[D]:
-        """Read the source, and check that its address does not lead here by now."""
+        """Read the source, and check that its address does not lead to ourselves."""
         there = await self._list_source()
         cluster = await self.root.cluster_id() or ""
         if not cluster and self._last_id and not self.leads_here:
@@ -324,7 +329,8 @@ class ApiAdapter[D](MarkingAdapter[D]):
             raise Unavailable("its address leads to this registry now")
         if cluster:
             await self._drop_stand_ins(there, self.root)
-            # A registry like ours gets another id when it loses its list.
+            # A registry like ours gets a new cluster id when it loses its data. So the
+            # id helps to detect that.
             there.witnesses.append(cluster)
             for key, record in there.records.items():
                 there.records[key] = replace(record, stamp=f"{cluster} {record.stamp}")

@@ -30,7 +30,7 @@ API_PATHS = {
 class Source:
     """The registry that services move away from."""
 
-    # Without a login, and without a slash at its end.
+    # The source's URL, without a login and without a trailing slash.
     url: str
     # Empty if the kind must be detected from the source's responses.
     kind: str
@@ -41,7 +41,7 @@ class Source:
 
     @property
     def name(self) -> str:
-        """The source's name in the marks of copies."""
+        """The source's name, as it is written into the metadata of its copies."""
         return urlsplit(self.url).netloc
 
     @property
@@ -54,7 +54,10 @@ class Source:
 
 
 def start_of_api_path(ending: re.Pattern[str], url: str) -> int:
-    """Return where the path of an API begins; a host may be called eureka, too."""
+    """Return where an API's path begins in a URL, or else the URL's length.
+
+    Only the path is searched, because a host may also be called "eureka".
+    """
     found = ending.search(url, len(url) - len(urlsplit(url).path))
     return len(url) if found is None else found.start()
 
@@ -77,7 +80,8 @@ class ConsulToken:
 
     def __init__(self) -> None:
         """Raises UnusableSetting."""
-        # As for Consul's own commands, the file comes first.
+        # As in Consul's own commands, the token file takes precedence over the token
+        # variable.
         self._file = os.environ.get(TOKEN_FILE_SETTING, "")
         self.text = self._read()
         # Secrets to redact from messages. The last is the current token.
@@ -97,7 +101,9 @@ class ConsulToken:
         setting = TOKEN_FILE_SETTING if self._file else TOKEN_SETTING
         try:
             text = self._content() if self._file else os.environ.get(setting, "")
-        except OSError as error:  # Hide the file's name, which may be the token.
+        except OSError as error:
+            # Hide the file's name: the user may have put the token itself into this
+            # variable.
             detail = f"{setting} cannot be read: {error.strerror}"
             raise UnusableSetting(detail) from None
         except ValueError as error:

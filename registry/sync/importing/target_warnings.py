@@ -13,7 +13,8 @@ from registry.sync.importing.adapter import Warn
 MAX_GROUPS = 100
 MAX_SHOWN_CHARS = 1_000
 _HEADER = "X-Registry-Warning"
-# Words with a digit are usually ids, addresses or values.
+# Warnings are grouped by their text without the words that contain a digit. Such words
+# are usually ids, addresses or values.
 _DIGIT = re.compile(r"\d")
 
 

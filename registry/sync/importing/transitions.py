@@ -2,13 +2,13 @@
 
 1. An instance begins as NEW. Only a copy from a former run that the source no longer
    lists begins as COPIED. LEFT is the last state: the mirror forgets the instance.
-2. A mirror never sets a state. It names what has happened, and its table gives the
-   next state.
+2. A mirror (`mirror.py`) never sets a state directly. It names what has happened (a
+   trigger), and its table gives the next state.
 3. A mirror asks its table whether it may copy an instance, or end its copy.
 4. A trigger is a fact, such as a write that has succeeded. So it takes effect even in a
-   state that its row does not list. Raising an error would crash the import, and all
-   copies would expire. A test compares the rows with the transitions that the mirrors
-   really make.
+   state that its row of the table does not list. Raising an error instead would crash
+   the import, and all copies would expire. A test compares the rows with the
+   transitions that the mirrors really make.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ from enum import Enum, StrEnum, auto
 class State(StrEnum):
     """What became of an instance. The values are keys in the command's JSON output."""
 
-    # The next round tries to copy the instance. This state is never reported.
+    # The instance will be copied at the next comparison. This state is never reported.
     NEW = "new"
     COPIED = "copied"
     # This registry had the instance before the run.
@@ -49,7 +49,7 @@ class Trigger(Enum):
     HIDDEN = auto()
     # The hidden copy is listed again.
     UNHIDDEN = auto()
-    # The service has registered here, or has reported to its copy.
+    # The service itself has registered here, or has reported a check of its copy.
     TAKEN_OVER = auto()
     # The copy has ended for a good reason, such as a deregistration.
     ENDED_HERE = auto()
@@ -74,15 +74,16 @@ class ImportTransition:
 Transitions = Mapping[Trigger, ImportTransition]
 
 _S = State
-# The states in which the import manages the instance, and those in which it no longer
-# does.
+# In the _MANAGED states, the import maintains the instance's copy. In the _RELEASED
+# states, it no longer does.
 _MANAGED = (_S.NEW, _S.COPIED, _S.REFUSED)
 _RELEASED = (_S.MOVED, _S.ENDED)
 
-# For Eureka and Consul.
+# The transitions for imports from Eureka and Consul.
 MARKED_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_MANAGED, _S.COPIED),
-    # It is reported as "known", but then treated like any other copy.
+    # An instance that was found here is reported as "known", but then treated like any
+    # other copy.
     Trigger.FOUND_HERE: ImportTransition((_S.NEW,), _S.COPIED),
     # A new copy may be released before it is read back. So REJECTED and LOST can also
     # occur in the released states.

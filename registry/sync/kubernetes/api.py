@@ -25,7 +25,7 @@ from registry.support.parsing.scalars import whole_number
 
 CONNECT_S = 5.0
 ANSWER_S = 40.0
-# The largest page of a list, and the largest event.
+# The size limit of one page of a list, and of one watch event.
 MAX_BYTES = 64 * 1024 * 1024
 _TOO_LONG = f"the API server sent more than {MAX_BYTES} bytes at once"
 MAX_RETRY_AFTER_S = 60
@@ -129,7 +129,8 @@ class Api:
         """
         headers = {"User-Agent": "registry-sync", "Content-Type": "application/json"}
         if path.startswith(_GROUPS["pods"]) and path.endswith("/pods"):
-            # Whole pods are large, and their environment may hold secrets.
+            # Ask only for the pods' metadata. Whole pods are large, and their
+            # environment may hold secrets.
             is_watch = query is not None and "watch" in query
             headers["Accept"] = _METADATA_ONLY.format("" if is_watch else "List")
         if token := self._token():

@@ -1,9 +1,9 @@
 """The reverse direction: writes the registry's instances into EndpointSlices.
 
-1. It writes only while the lists of both sides are current.
+1. It writes only while its lists from Kubernetes and from the registry are current.
 2. Each slice records the id of the registry that it came from. If that registry loses
-   its data, the slice stays until the service is back, and its other instances had time
-   to register again.
+   its data, the slice stays unchanged until the service has an instance again, and the
+   other instances have had time to register.
 3. A host name that cannot be resolved keeps its former addresses.
 4. Kubernetes deletes the slices of a deleted Service, as the Service owns them.
 """
@@ -26,10 +26,11 @@ from registry.sync.kubernetes.pods import Joined
 from registry.sync.kubernetes.slices import Backend, Write, family_of
 from registry.sync.target_registry import TargetRegistry
 
-# The longest and the shortest time between two rounds for one Service.
+# The longest and the shortest time between two updates of one Service's slices.
 RETRY_S, GATHER_S = 2.0, 0.1
 RESOLVE_S, RESOLVE_EACH_S = 2.0, 30.0
-# A few conflicts only mean that the watch has not delivered our own last write yet.
+# Up to this many write conflicts in a row are not reported. They usually mean only that
+# the watch has not delivered our own last write yet.
 MAX_CONFLICTS = 5
 
 log = structlog.get_logger()
@@ -123,7 +124,7 @@ def _backends(
 
 
 class _Export:
-    """One Service. With an empty ``name``, its slices are only to be deleted."""
+    """The export of one Service. An empty ``name`` means: delete its slices."""
 
     def __init__(self, key: Key, joined: Joined, name: str) -> None:
         self.key, self.joined, self.name = key, joined, name

@@ -11,7 +11,7 @@ GAP_S = 10.0
 
 
 class Gaps:
-    """Tracks the grace period ("gap") of each such Service. Does no I/O.
+    """Tracks a grace period ("gap") for each deleted Service. Does no I/O.
 
     The methods return the times at which to call ``expire``.
     """
@@ -26,16 +26,19 @@ class Gaps:
         return [self.ends_s[key]]
 
     def note_service(self, key: Key, now_s: float, *, has_slices: bool) -> list[float]:
-        """Note that a Service was created. Its slices come a moment before or after."""
+        """Note that a Service was created again, and adjust its grace period.
+
+        Its slices arrive a moment before or after the Service.
+        """
         if key not in self.ends_s:
             return []
         self.ends_s[key] = max(0 if has_slices else self.ends_s[key], now_s + REPLACE_S)
         return [self.ends_s[key]]
 
     def note_slice(self, key: Key, now_s: float) -> list[float]:
-        """Note that a listed Service has a new slice.
+        """Note that a listed Service has a new slice, and shorten its grace period.
 
-        Its others will follow shortly.
+        Its other slices will follow shortly.
         """
         if key not in self.ends_s:
             return []

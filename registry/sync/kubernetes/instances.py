@@ -26,7 +26,8 @@ from registry.sync.target_registry import TargetRegistry
 
 MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
 _MAX_REFUSAL_BYTES = 4096
-# Behind a load balancer, only a new connection can lead to another replica.
+# Close each stream's connection: behind a load balancer, only a new connection can lead
+# to another replica.
 _HEADERS = {"Accept-Encoding": "identity", "Connection": "close"}
 
 
@@ -59,7 +60,8 @@ class OtherInstances:
 
     async def follow(self, target: TargetRegistry) -> None:
         """Run until cancelled."""
-        # Choose replicas separately, so that a refused stream delays no other request.
+        # Keep a separate replica list here, so that a refused stream does not make the
+        # sync's other requests avoid that replica.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
         failures, backoff = 0, Backoff(MIN_PAUSE_S, MAX_PAUSE_S, random.random)
         while True:

@@ -1,14 +1,14 @@
 """Follows the pods in the slices of one Service: how they start, fail and end.
 
-1. A terminating pod leaves at once, whatever another slice says of it.
+1. A terminating pod is removed at once, even if another slice still shows it as ready.
 2. A pod that vanishes without having terminated stays for a moment: the controller
    needs two writes to move it to another slice.
 3. A slice does not say why a pod is not ready. So a new pod counts as starting until it
    is ready, but at most for START_S.
 4. A pod has failed if it stops being ready without terminating. If it then terminates
-   or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy stays for LINGER_S, and
-   is deregistered normally if the Service is deleted meanwhile. It ends at once if
-   another pod gets its address.
+   or vanishes, it is lost. Rules 1 and 2 do not apply to a lost pod: its unhealthy copy
+   stays for LINGER_S. If the Service is deleted meanwhile, the copy is deregistered
+   normally, not as a crash. The copy ends at once if another pod gets its address.
 5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
    that vanishes is lost only if it had failed at least EXIT_S before.
 """
@@ -26,17 +26,21 @@ from registry.state.catalog.syncs.syncs import START_S
 from registry.sync.kubernetes.objects import Slice
 
 MOVE_S = 0.5
-# The controller waits a second before it replaces a slice that was deleted.
+# How long the pods of a deleted slice stay listed. The controller waits a second before
+# it replaces a slice that was deleted.
 REPLACE_S = 2.0
-# By default, the sidecars of a Job get this long to stop.
+# A pod that vanishes within this time after failing may be a Job that has finished. By
+# default, the sidecars of a Job get this long to stop.
 EXIT_S = 30.0
-# The deletion of a namespace may wait for its pods before it deletes the Services.
+# How long the unhealthy copy of a lost pod stays. Deleting a namespace may wait for its
+# pods before it deletes the Services, and that must not look like a crash.
 LINGER_S = 60.0
 NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# How many losses are remembered beyond LINGER_S, as the registry may be unreachable.
+# How many lost pods are remembered after their copies are due to end, so that the crash
+# can still be reported if the registry was unreachable.
 MAX_LOSSES = 1_000
 
 
@@ -83,7 +87,8 @@ class Lives:
         # How many slices contain each pod, by address family and uid. With this, an
         # event needs to read only one slice.
         self._counts: dict[str, Counter[str]] = {}
-        # Pods that have vanished, each with the time at which it leaves.
+        # Maps each pod that has vanished from the slices to the time at which it is
+        # removed from the list.
         self._vanished: dict[Pod, float] = {}
         # By uid: until when a pod that was never ready counts as starting.
         self._starting: dict[str, float] = {}
@@ -91,7 +96,7 @@ class Lives:
         self._failed: dict[str, float] = {}
         # By host: a lost pod's last state, and the time at which its copy is removed.
         self._lingering: dict[str, tuple[Pod, float]] = {}
-        # How pods were lost, by their origins.
+        # Maps the origin of each lost pod to a description of how it was lost.
         self.losses: dict[str, str] = {}
 
     def forget_failures(self) -> None:
@@ -185,11 +190,12 @@ class Lives:
     def _note_successors(self, pods: list[Pod]) -> None:
         for pod in pods:
             lost, _ = self._lingering.get(pod.host, (None, 0))
-            # Another pod has the lost pod's address, or the pod only moved to this
-            # slice.
+            # Drop the lost pod if another pod has its address now, or if it was not
+            # lost but only moved to this slice.
             if lost and (lost.uid != pod.uid or not pod.is_terminating):
                 del self._lingering[pod.host]
-            # A StatefulSet's pod may have the name of the lost one, too.
+            # A StatefulSet's new pod may have the same name and address as the lost
+            # pod. Once it is ready, forget the loss.
             if self.losses and pod.is_serving and not pod.is_terminating:
                 self.losses.pop(self._origin(pod), None)
 
@@ -227,7 +233,7 @@ class Lives:
         return chain(*map(pods_in, self.slices.values()))
 
     def living(self, family: str) -> list[Pod]:
-        """Return the pods. Of two with one address, the later one has precedence."""
+        """Return the pods. If two share an address, the later in the list wins."""
         pods = sorted(self._pods(), key=lambda pod: (pod.is_serving, pod.name, pod.uid))
         pods = [*self._vanished, *pods]
         ended = {pod.uid for pod in pods if pod.is_terminating}

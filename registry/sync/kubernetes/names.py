@@ -1,10 +1,11 @@
-"""Decides which namespace is listed under each name. Does no I/O.
+"""Decides which namespace is listed under each service name. Does no I/O.
 
 1. A name belongs to the namespace for which the registry has reserved it.
-2. Any other name goes to the first of: the namespace that its copies come from, the one
-   that had it in this process, and that of the oldest Service. Then it is reserved.
-3. If an operator gives a name to another namespace, the former one stays listed until
-   the new one has a ready pod. So neither a move nor a typing error leaves a gap.
+2. An unreserved name goes to the namespace that its existing copies come from. Failing
+   that, it goes to the namespace that last had it in this process, or else to the
+   namespace of the oldest Service that asks for it. Then the name is reserved.
+3. If an operator gives a name to another namespace, the former namespace stays listed
+   until the new one has a ready pod. So neither a move nor a typo empties the service.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -22,11 +23,14 @@ class Names:
     def __init__(self, sync: str, reserved: Reserved) -> None:
         self._sync = sync
         self._reserved = reserved
-        # The owners of the names that are in use, or are not reserved yet.
+        # Maps each name to the namespace that owns it. This covers the names that are
+        # in use, or are not reserved yet.
         self.owners: dict[str, str] = {}
-        # The owners that keep their names even if the registry has no reservation.
+        # The owners from earlier decisions. They keep their names even if the registry
+        # has no reservation.
         self._remembered: dict[str, str] = {}
-        # The namespaces that are still listed under a name that they have lost.
+        # Maps a name that is moving to its former namespace, which is still listed
+        # under it.
         self._former: dict[str, str] = {}
         self._is_moving = False
 
@@ -37,8 +41,8 @@ class Names:
     ) -> None:
         """Assign each name to a namespace.
 
-        ``wishes`` has the namespaces that ask for each name, oldest Service first.
-        ``is_ready`` returns True if a namespace has a ready pod for a name.
+        ``wishes`` maps each name to the namespaces that ask for it, oldest Service
+        first. ``is_ready`` returns True if a namespace has a ready pod for a name.
         """
         reserved = self._reserved.owners
         listed = {

@@ -50,7 +50,7 @@ def _ours(given: dict[str, str]) -> dict[str, str]:
 
 
 class Port(_Fields):
-    """A port of a Service, or of a slice. The two are joined by their names."""
+    """A port of a Service or of a slice. The name says which ones correspond."""
 
     name: str = ""
     port: int | None = None
@@ -90,7 +90,10 @@ class Conditions(_Fields):
 
     @property
     def is_serving(self) -> bool:
-        """Prefers ``serving``, as ``publishNotReadyAddresses`` forces ``ready`` on."""
+        """True if the pod can take requests.
+
+        This prefers ``serving``, as ``publishNotReadyAddresses`` forces ``ready`` on.
+        """
         return self.ready is not False if self.serving is None else self.serving
 
 

@@ -15,21 +15,24 @@ from registry.sync.kubernetes.settings import (
     field_of,
 )
 
-# Labels that count if a pod lacks our own key, in the order in which Istio reads them.
+# The labels that give a pod's version if it lacks our own label, in the order in which
+# Istio reads them.
 _VERSIONS = ("app.kubernetes.io/version", "version")
-# How many distinct results are shared among pods, to save memory.
+# Pods with equal labels share one ``Labels`` object, to save memory. At most this many
+# such objects are cached.
 _SHARED = 1024
 
 
 class Labels(NamedTuple):
-    """The fields that a pod sets. For a field that is None, the Service's applies."""
+    """The fields that a pod sets. If a field is None, the Service's value applies."""
 
-    # Empty if the version is in doubt. The instance then gets no version, as the
-    # Service's may be wrong.
+    # Empty if the pod's version label is invalid or unknown. The instance then gets no
+    # version, as the Service's version may be wrong for this pod.
     version: str | None = None
     tags: tuple[str, ...] = ()
     weight: int | None = None
-    # The first mistake, and the first key without an effect.
+    # The first mistake in the pod's labels, and a warning about the first key that has
+    # no effect.
     problem: str = ""
     warning: str = ""
 

@@ -33,14 +33,16 @@ class PodWatch:
         }
         self._on_labels = on_labels
         self._pods: dict[Key, PodMetadata] = {}
-        # The namespaces in which ``labels`` was asked for an unknown pod. In the
-        # others, a new pod needs no update, as no slice has it yet.
+        # The namespaces in which ``labels`` was asked for an unknown pod. In other
+        # namespaces, a new pod needs no call of ``on_labels``, as no slice has that pod
+        # yet.
         self._missed: set[str] = set()
 
     def labels(self, namespace: str, pod: Pod) -> Labels | None:
         """Return the labels of a pod in a slice, if they are known."""
         about = self._pods.get((namespace, pod.name))
-        # A StatefulSet uses a name again. A slice written by hand may lack the uid.
+        # Compare the uid, because a StatefulSet reuses pod names. A slice written by
+        # hand may lack the uid, and ``pod.uid`` is then the name.
         if about is not None and pod.uid in (about.uid, about.name):
             return about.own
         self._missed.add(namespace)

@@ -1,15 +1,16 @@
 """Joins a Service and its slices, and builds the copies of its pods. Does no I/O.
 
-Services and slices arrive through different watches, so either may be ahead. ``lives``
-says which pods there are.
+Services and slices arrive through different watches, so either may be ahead. The module
+``lives`` decides which pods exist.
 
-1. While a Service has a mistake, its last valid settings hold. If this process has seen
-   none, the wrong keys are left out.
-2. If that leaves the name or port in doubt, or a slice lacks the port, ready pods keep
-   the copies that they have.
-3. With ``--read-pods`` a third watch brings the pods' labels. A pod that appears before
-   its labels waits for them, at most for LABELS_S. Without them its copy is partial: it
-   has no version, and replaces an existing copy only if its health has changed.
+1. While a Service has a mistake, its last valid settings apply. If this process has
+   seen no valid settings, only the wrong keys are ignored.
+2. If ignoring them leaves the name or port in doubt, or a slice lacks the port, ready
+   pods keep the copies that they have.
+3. With ``--read-pods`` a third watch delivers the pods' labels. A pod that appears
+   before its labels waits for them, at most for LABELS_S. After that its copy is
+   partial: it has no version, and replaces an existing copy only if the pod's health
+   has changed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -31,7 +32,8 @@ from registry.sync.kubernetes.settings import Reading, ServiceSettings, read
 from registry.sync.source_listing import WantedInstance, stored
 from registry.wire.syncs import Copy
 
-# The most ports that go into the metadata, whose number of keys is limited.
+# The maximum number of a pod's ports that are written into its metadata, because the
+# number of metadata keys is limited.
 MAX_PORTS = 16
 LABELS_S = 5.0
 _NO_LABELS = Labels()
@@ -65,7 +67,8 @@ class Joined:
         """Without ``pods``, all copies have the fields of the Service."""
         self._sync = sync
         self._pods = pods
-        # By uid: the labels that each pod's copy has. A copy may outlast its pod.
+        # Maps a pod's uid to the labels that its copy has. They are kept here because a
+        # copy may outlast its pod.
         self._labels: dict[str, Labels] = {}
         # By uid: until when a pod waits for its labels.
         self._waiting: dict[str, float] = {}
@@ -177,8 +180,8 @@ class Joined:
                 " Service's targetPort with the names of the pod's ports"
             )
         former, self._labels = self._labels, {}
-        # Group pods by their labels, so that a Deployment gets one message, not one per
-        # pod.
+        # Group pods by their labels, so that a mistake in a Deployment's labels causes
+        # one message, not one per pod.
         alike: dict[Labels, list[tuple[Pod, int]]] = {}
         for (_, port), pod in by_address.items():
             labels = self._labels_of(service, pod) or former.get(pod.uid, UNKNOWN)
@@ -240,14 +243,17 @@ class Joined:
         return WantedInstance.of(self._sync, key, self._origin(pod), body, pod.problem)
 
     def _origin(self, pod: Pod) -> str:
-        """Include the address, as a StatefulSet reuses the names of ended pods."""
+        """Return a pod's origin text.
+
+        It includes the address, as a StatefulSet reuses the names of ended pods.
+        """
         assert self.service is not None
         namespace, name = self.service.metadata.key
         return stored(f"pod {namespace}/{pod.name} at {pod.host} of Service {name}")
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the listed port. If the Service lost it, fall back to the slice's."""
+    """Return the Service's port that is listed, or else the slice's port."""
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)
     return next(one for one in ports if one.name == settings.port)

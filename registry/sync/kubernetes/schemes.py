@@ -7,7 +7,8 @@ from registry.sync.kubernetes.objects import Port
 
 # The usual https ports of a pod. A pod that does not run as root uses 8443.
 _POD_PORTS = (HTTPS_PORT, 8443)
-# Values of appProtocol. Others, such as tcp or grpc, leave the question open.
+# The scheme for each value of appProtocol. Other values, such as tcp or grpc, do not
+# determine the scheme.
 _PROTOCOLS = {
     **dict.fromkeys(("https", "wss"), "https"),
     **dict.fromkeys(("http", "h2c", "ws"), "http"),
@@ -20,7 +21,8 @@ def scheme_of(port: Port, pod_port: int, metadata: Mapping[str, str]) -> str:
     scheme = _PROTOCOLS.get(protocol) or _guess(port, pod_port)
     if not scheme or (scheme == "http" and pod_port != HTTPS_PORT):
         return ""
-    # Callers read ``scheme`` first, so it must not contradict the user's other keys.
+    # Callers prefer ``scheme`` to other metadata. So leave it out if the user's own
+    # metadata implies a different scheme.
     other = HTTPS_PORT if scheme == "https" else 0
     return scheme if scheme_at(other, metadata, "") == scheme else ""
 

@@ -22,15 +22,16 @@ FIELDS = ("tags", "version", "weight")
 _KEYS = (*_ESSENTIAL, *FIELDS)
 NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
 _METADATA = "metadata."
-# Other spellings of the keys of metadata that the registry itself reads.
+# Maps the short forms of the metadata keys that the registry itself reads to their full
+# forms.
 _SHORT = {
     EXPECT: f"{PREFIX}{_METADATA}{EXPECT}",
     **{PREFIX + key: f"{PREFIX}{_METADATA}{key}" for key in (EXPECT, OWNER, RUNBOOK)},
 }
 # The Helm chart puts this label on a Service of the replicas.
 _OF_CHART = f"{PREFIX}replicas-of"
-# A Service may use half of the metadata limits. The rest is for keys that the sync
-# adds.
+# A Service may use only half of an instance's metadata limits. The rest is for the keys
+# that the sync adds.
 MAX_METADATA_KEYS = limits.MAX_METADATA_KEYS // 2
 MAX_METADATA_BYTES = limits.MAX_METADATA_BYTES // 2
 
@@ -55,8 +56,8 @@ class ServiceSettings:
 class Reading:
     """The result of reading a Service."""
 
-    # If the Service has a mistake, these are its valid settings, or None if the name or
-    # the port is in doubt.
+    # If the Service has a mistake, these are the settings that are still valid. None if
+    # the name or the port is in doubt.
     settings: ServiceSettings | None = None
     # True if the Service seems to opt in to the sync, but has a mistake.
     is_broken: bool = False

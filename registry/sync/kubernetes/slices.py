@@ -30,7 +30,7 @@ FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
 # The controllers of Kubernetes that make slices: from a selector, and from Endpoints.
 SELECTED = "endpointslice-controller.k8s.io"
 MIRRORED = "endpointslicemirroring-controller.k8s.io"
-# The most characters of object names in one problem's message.
+# A problem's message names objects until their names add up to this many characters.
 MAX_NAMED_CHARS = 160
 
 
@@ -82,9 +82,10 @@ def left_over(
 ) -> list[str]:
     """Report the stale slices of a Service whose selector was removed.
 
-    Kubernetes keeps its slices and its Endpoints, but no longer updates them. It also
-    mirrors these Endpoints into further slices, and makes those again if they are
-    deleted. Unless we fill the Service, another program may keep the Endpoints current.
+    Kubernetes keeps the Service's slices and Endpoints, but no longer updates them. It
+    also mirrors the Endpoints into further slices, and recreates those if they are
+    deleted. Endpoints alone are reported only if this sync fills the Service
+    (``is_filled``), since otherwise another program may keep them current.
     """
     if service.spec.selector:
         return []
@@ -97,7 +98,8 @@ def left_over(
     objects, about = [], service.metadata
     if MIRRORED in managers.values() and (names or is_filled):
         objects.append(f"endpoints/{about.name}")
-    for name in names:  # Any further slices are named once these are deleted.
+    # If there are too many, the rest are named once these have been deleted.
+    for name in names:
         if sum(map(len, objects)) < MAX_NAMED_CHARS:
             objects.append(f"endpointslice/{name}")
     if not objects:

@@ -1,7 +1,7 @@
 """Follows the Services and EndpointSlices of some namespaces, or of all.
 
-It also watches the objects without our label: no selector finds an annotation, or a
-mistyped label, and slices inherit a new label only after a while.
+It watches all objects, not just those with our label. A label selector would miss
+annotations and mistyped labels, and slices inherit a new label only after a while.
 """
 
 import asyncio
@@ -55,11 +55,13 @@ class KubernetesSource(Source):
         self._joined: dict[Key, Joined] = {}
         # The Services that have one of our labels or annotations.
         self._marked: dict[Key, KubernetesService] = {}
-        # The registry's copies by Service, held until their namespace can be read.
+        # The copies that the registry already has, by Service. They are kept here until
+        # their namespace can be read.
         self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
         self._gaps = Gaps()
-        # False in a dry run, which cannot wait for the end of a gap.
+        # False in a dry run, which cannot wait for a deleted Service's grace period to
+        # end.
         self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
         self._pods: PodWatch | None = None
@@ -113,7 +115,8 @@ class KubernetesSource(Source):
             copies = self._recalled.pop(key)
             if joined is not None and joined.listed_name:
                 joined.recall(copies, now_s)
-        # A Service that was made again has forgotten which of its pods had failed.
+        # A Service that was recreated has forgotten which of its pods had failed.
+        # Restore that from its copies.
         for key, copies in _by_service(self._copies_in_gaps()).items():
             if (joined := self._joined.get(key)) and joined.listed_name:
                 joined.recall(copies, now_s)

@@ -17,8 +17,8 @@ from registry.sync.source import NOT_READ
 PAGE = 100
 MAX_PAGES = 10_000
 MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
-# The server is asked to end a watch after this share of our own time limit. That
-# distinguishes a quiet watch from a dead connection.
+# The server is asked to end a watch after this share of our own timeout. So a quiet
+# watch ends normally, and a timeout means that the connection is dead.
 WATCH_SHARE = 0.75
 
 
