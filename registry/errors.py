@@ -1,4 +1,4 @@
-"""Every refusal of the registry: what it means, and what is true after it.
+"""Every error that the registry returns: what it means, and whether anything changed.
 
     RegistryError
     +- BadRequest             400  the request is wrong; nothing was changed
@@ -92,7 +92,7 @@
 
 Each class has its HTTP status, a stable ``code`` for programs, and ``retry_safe``:
 whether the same request may be repeated unchanged without harm. ``retry_after_s`` is
-set where waiting that long also promises to help.
+set if a retry after that many seconds is likely to succeed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -108,8 +108,8 @@ class RegistryError(Exception):
     client = ""
     retry_safe = False
     retry_after_s: int | None = None
-    # True if correct clients get this error all the time. It is then counted, but
-    # neither listed nor logged.
+    # True if correct clients get this error all the time. Such an error is counted in
+    # the metrics, but is neither logged nor listed among the recent refusals.
     is_routine = False
 
     def __init__(self, detail: str = "", *, field: str = "") -> None:
@@ -180,7 +180,7 @@ class MalformedRequest(BadRequest):
 
 
 class ClientGone(BadRequest):
-    """The client disconnected. This error is for `registry why` and the metrics."""
+    """The client disconnected, so only `registry why` and the metrics show this."""
 
     code = "client_gone"
     title = "The client disconnected"
@@ -205,7 +205,7 @@ class BodyTooLarge(BadRequest):
 
 
 class EncodedBody(BadRequest):
-    """The body is compressed: a small body could unpack to a huge one."""
+    """The body is compressed, which is refused: it could unpack to a huge size."""
 
     status = 415
     code = "encoded_body"
@@ -369,7 +369,7 @@ class UnknownSession(RegistryError):
 
 
 class UnknownSync(RegistryError):
-    """No sync has this name; a repeated removal gets this, too."""
+    """No sync has this name. Removing a sync twice also gives this error."""
 
     status = 404
     code = "unknown_sync"
@@ -396,7 +396,7 @@ class LinkToItself(RegistryError):
 
 
 class SyncNameTaken(RegistryError):
-    """A sync of another source has this name."""
+    """A sync that reads a different source already has this name."""
 
     status = 409
     code = "sync_name_taken"
@@ -519,7 +519,7 @@ class RegistrationChanged(RegistryError):
 
 
 class NotDrained(RegistryError):
-    """The instance is not drained; a repeated undrain gets this, too."""
+    """The instance is not drained. Undraining twice also gives this error."""
 
     status = 409
     code = "not_drained"
@@ -572,7 +572,7 @@ class IndexUnknownHistory(RegistryError):
 
 
 class PolicyChanged(RegistryError):
-    """The policy is not the one that ``If-Match`` names."""
+    """The stored policy does not match the request's ``If-Match`` header."""
 
     status = 412
     code = "policy_changed"
@@ -580,7 +580,7 @@ class PolicyChanged(RegistryError):
 
 
 class ExpectationChanged(RegistryError):
-    """The expectation is not the one that ``was`` names."""
+    """The stored expectation does not match the request's ``was`` parameter."""
 
     status = 412
     code = "expectation_changed"
@@ -588,7 +588,10 @@ class ExpectationChanged(RegistryError):
 
 
 class CatalogFull(RegistryError):
-    """The catalog has reached a limit. 507, not 429: waiting alone does not help."""
+    """The catalog has reached a limit.
+
+    The status is 507 instead of 429, because waiting alone does not help.
+    """
 
     status = 507
     code = "catalog_full"
@@ -633,7 +636,7 @@ class TooManyPolicies(CatalogFull):
 
 
 class TooManyExpectations(CatalogFull):
-    """Too many services have an operator's expectation."""
+    """Too many services have an expectation set by an operator."""
 
     code = "too_many_expectations"
 
@@ -753,7 +756,7 @@ class NotCaughtUp(RegistryError):
 
 
 class KeysMissing(RegistryError):
-    """This replica has yet to fetch the key that has signed the token."""
+    """This replica has not yet fetched the key that signed the token."""
 
     status = 503
     code = "keys_missing"

@@ -1,8 +1,9 @@
-"""The vocabulary as types: ids, statuses, registrations and instances. Pure values.
+"""The vocabulary as types: ids, statuses, registrations and instances. No I/O.
 
-A **registration** is one claim (one ``service_id``). An **instance** is what has a
-status. All registrations of a service at one address (host, port) form one instance,
-except *separate* ones: each of those is an instance of its own.
+A **registration** is one ``service_id`` with its own lease. An **instance** is what
+callers see, and has a status. All registrations of a service at one address (host,
+port) form one instance. The exception is a registration with ``is_separate``, which is
+an instance of its own.
 """
 
 from enum import StrEnum, auto
@@ -14,7 +15,8 @@ import msgspec
 ServiceId = NewType("ServiceId", str)
 ServiceName = NewType("ServiceName", str)
 
-# The name of a registration that describes a machine: see ``instances.machines``.
+# The service name of a registration that describes a machine instead of an instance;
+# see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
 # A metadata item that marks test instances. The leader ignores them when it detects a
@@ -24,9 +26,9 @@ TEST_KEY, TEST_VALUE = "registry-test", "true"
 # Separates a service's name from its datacenter, as in `shop@west`; see
 # ``remote_names``.
 MARK = "@"
-# A link appends this to the digest of a copy that ``is_held_back``. It goes into the
-# digest because replicas of 0.4.0 store any digest, but would drop a new field and
-# refuse a new annotation.
+# A link appends this to the digest of a copy whose version was rolled back or retired
+# (``is_held_back``). The digest is used because replicas of 0.4.0 store any digest, but
+# would drop a new field and refuse a new annotation.
 HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
@@ -71,8 +73,8 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     successes: int = 0
     expected_status: int = 0
     # Schema 8. A lenient check approximates a check that the registry cannot run, so it
-    # might never pass. A pass proves that the instance is alive, but heartbeats
-    # override a failure.
+    # might never pass. If it passes, the instance counts as alive. If it fails, the
+    # instance stays healthy as long as it sends heartbeats.
     is_lenient: bool = False
     # Schema 8. A second probe of a lenient check; it is enough if one of them passes.
     other: OtherProbe | None = None
@@ -92,9 +94,9 @@ REPORTED_KIND = "reported"
 # Every HTTP probe has this header, so that no replica mistakes the probe for a local
 # client. A check can change the value, but cannot remove the header.
 PROBE_HEADER = "X-Registry-Probe"
-# Marks a check that was registered from outside the replica's machine. The mark is a
-# header, not a field, so that it also protects a cluster whose upgrade is not
-# finalized.
+# The header that marks a check that was registered from outside the replica's machine.
+# A new field would need a new schema. A header does not, so the mark also works in a
+# cluster whose upgrade is not finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 # A value of PROBE_HEADER with this prefix carries the check's ``alias``. A header needs
 # no new schema: older replicas store it, and probe by the address.
@@ -104,7 +106,7 @@ WRITTEN_AS = "written as "
 class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """One of several checks of a registration; all must pass. Schema 7.
 
-    Each has a result of its own: see ``named_checks``.
+    Each check has its own result: see ``named_checks``.
     """
 
     # Unique within the registration.
@@ -127,7 +129,7 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
     method: str = ""
     headers: tuple[tuple[str, str], ...] = ()
     body: str = ""
-    # http: a status that passes with a warning.
+    # http: a response status with which the check passes, but with a warning.
     warning_status: int = 0
     # tcp, grpc: connect with TLS. For http, the scheme in ``path`` decides.
     uses_tls: bool = False
@@ -154,7 +156,7 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
 
 class CheckFinding(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What a probe or a report says of one named check."""
+    """The outcome of one probe or report of a named check."""
 
     check_id: str
     state: CheckState
@@ -194,7 +196,10 @@ class Copy(
 class Bar(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A name from which a registration is blocked; see ``name_claims``."""
+    """A name that a registration may not use, because another service had it first.
+
+    See ``name_claims``.
+    """
 
     # The name and tag that the registration failed to claim.
     name: ServiceName
@@ -221,17 +226,19 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     weight: int = 1
     version: str = ""
     check: Check | None = None
-    # Schema 7.
+    # The named checks. Schema 7.
     checks: tuple[NamedCheck, ...] = ()
     # Schema 7. Key-value pairs that a protocol must return to its own clients. They
     # mean nothing to the catalog and, unlike metadata, other clients do not see them.
     annotations: tuple[tuple[str, str], ...] = ()
-    # Schema 9, like the fields below. The catalog ignores them until that schema is
-    # agreed, as older versions do. So they need no newer schema of the command.
-    # True if the registration is an instance of its own, also at a shared address.
+    # This field and the three below need schema 9. Until that schema is agreed, the
+    # catalog ignores them, as older versions do. So a command may carry them without
+    # requiring schema 9.
+    #
+    # True if the registration is an instance of its own, even at a shared address.
     is_separate: bool = False
-    # True if it can coexist with other services at its address: it does not end their
-    # registrations, nor they its.
+    # True if the registration can coexist with those of other services at its address:
+    # it does not end them, and they do not end it.
     shares_address: bool = False
     # The names and addresses of the machine that it runs on. If empty, ``host`` is
     # used.
@@ -239,12 +246,12 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # The address that it was registered from. Set only if a check may store response
     # bodies from that address.
     origin: str = ""
-    # Schema 10.
+    # Set if a sync maintains this registration. Schema 10.
     copy: Copy | None = None
 
     @property
     def protocol(self) -> str:
-        """``consul`` or ``eureka`` if that API has written it, by its annotations."""
+        """The API that wrote the registration: ``consul``, ``eureka``, or empty."""
         prefixes = {key.partition(".")[0] for key, _ in self.annotations}
         return next((name for name in ("eureka", "consul") if name in prefixes), "")
 
@@ -255,7 +262,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_held_back(self) -> bool:
-        """True if its own datacenter has rolled back or retired this copy's version."""
+        """True for a copy whose version was rolled back or retired at its source."""
         copy = self.copy
         return copy is not None and HELD_BACK_MARK in copy.digest and MARK in copy.sync
 
@@ -314,7 +321,7 @@ class RegistrationRequest(InstanceDescription, frozen=True, gc=False, kw_only=Tr
 class Registration(
     InstanceDescription, frozen=True, gc=False, kw_only=True, omit_defaults=True
 ):
-    """One claim on an instance, as the catalog keeps it."""
+    """One registration of an instance, as the catalog stores it."""
 
     service_id: ServiceId
     # The log position of the command that created it. Messages about another generation
@@ -326,9 +333,10 @@ class Registration(
     initial_status: Status = Status.HEALTHY
     # True if it ended the registrations of other services at its address.
     exclusive: bool = False
-    # Schema 12.
+    # The names that this registration is blocked from. Schema 12.
     bars: tuple[Bar, ...] = ()
-    # Schema 15: see ``catalog.commands.Register``.
+    # The Kubernetes pod that registered the instance; see
+    # ``catalog.commands.Register``. Schema 15.
     pod: str = ""
 
     @property
@@ -351,9 +359,11 @@ class Drain(
 
     reason: str
     at_ms: int
-    # Position of the Drain command. A message that names another position is stale.
+    # The log position of the Drain command. A later command that refers to this drain
+    # by another position is stale.
     position: int
-    # How long the drain lasts, by the leader's monotonic clock; 0: until undrained.
+    # How long the drain lasts, by the leader's monotonic clock. 0 means until it is
+    # ended by an undrain.
     limit_seconds: float = 0.0
     # The log position at which the instance left. 0 if it is present, or has not been
     # seen since the drain began.
@@ -361,7 +371,10 @@ class Drain(
 
     @property
     def idle_since(self) -> int:
-        """The position since which this drain has had no instance, if it has none."""
+        """The log position since which the drained address has had no instance.
+
+        This is meaningful only while there is no instance.
+        """
         return max(self.position, self.left_at)
 
 
@@ -375,12 +388,16 @@ class Transition(
     service_id: ServiceId
     host: str
     port: int
-    # A Status; empty if the instance was not there; ``breaker:STATE``; or, for the
-    # whole service and without an address, ``policy:set``, ``policy:default``,
-    # ``leader:elected``, ``leader:none``, ``failover:on`` or ``failover:off``.
+    # The state before the change. It is one of:
+    #
+    # - a Status, or empty if the instance was not there;
+    # - ``breaker:STATE``;
+    # - for the whole service and without an address: ``policy:set``,
+    #   ``policy:default``, ``leader:elected``, ``leader:none``, ``failover:on`` or
+    #   ``failover:off``.
     before: str
-    # The same values; empty if the instance is gone. Equal to ``before`` if only the
-    # cause has changed.
+    # The state after the change, with the same values as ``before``. Empty if the
+    # instance is gone. Equal to ``before`` if only the cause has changed.
     after: str
     cause: str
 
@@ -421,13 +438,14 @@ CUT_OFF = frozenset(
 class Breaker(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """An instance's circuit breaker. It is stored from its first transition on."""
+    """An instance's circuit breaker. It is stored only once it has changed state."""
 
     state: BreakerState
     cause: str
     # The wall time of the transition. For display only.
     since_ms: int
-    # Position of the transition. A message that names another epoch is stale.
+    # The log position of the last transition. A command that names another epoch is
+    # stale.
     epoch: int
     # How many times in a row the breaker has opened, without a quiet period between.
     ejections: int = 0
@@ -435,9 +453,9 @@ class Breaker(
     open_ms: int = 0
     # While half open: how many trial calls each replica may hand out in total.
     permits: tuple[tuple[str, int], ...] = ()
-    # While forced open or disabled: how long the state lasts, by the leader's clock. 0
-    # means until it is reset. While half open, or open again after that: how long the
-    # trial calls may last.
+    # A duration. While forced open or disabled, it is how long that state lasts, by the
+    # leader's clock, and 0 means until it is reset. While half open, or open again
+    # after that, it is the time limit for the trial calls.
     limit_ms: int = 0
 
 
@@ -451,8 +469,8 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     status: Status
     # Why the instance has this status, for people and `why`; never empty.
     cause: str
-    # The wall time of the latest heartbeat or other proof of life of any of its
-    # registrations. For display only.
+    # The wall time at which one of its registrations was last known to be alive, for
+    # example by a heartbeat. For display only.
     last_heartbeat_ms: int
     # How many registrations the instance has (1 to 64).
     registrations: int
@@ -460,7 +478,7 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     since_ms: int = 0
     # None if the breaker has always been closed.
     breaker: Breaker | None = None
-    # One for each of ``registration.checks``, in their order.
+    # One result for each of ``registration.checks``, in the same order.
     results: tuple[CheckResult, ...] = ()
     # True if it is its service's elected leader. ``registration`` then has the tag
     # ``leader``, which is not stored; see ``instances.elections``.

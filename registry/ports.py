@@ -26,11 +26,11 @@ class Consensus(Protocol):
     ) -> Applied[bytes]:
         """Replicate one encoded command; return when this replica has applied it.
 
-        Refused while its ``schema`` may not be written yet. Cancelling the caller drops
-        the command unless it was already proposed; then it may still take effect.
+        The command is refused if the cluster has not turned on its ``schema`` yet.
+        Cancelling the caller drops the command unless it was already proposed; then it
+        may still take effect.
 
-        Raises a leaf of registry.errors: NotReplicated (refused, safe to retry) or
-        OutcomeUnknown.
+        Raises a subclass of NotReplicated (refused, safe to retry), or OutcomeUnknown.
         """
 
     async def propose_all(
@@ -41,10 +41,11 @@ class Consensus(Protocol):
         deadline_s: float,
         schema: int = 1,
     ) -> Applied[list[bytes]]:
-        """Like ``propose``, for a group of commands that go into one entry.
+        """Like ``propose``, for a group of commands that go into one log entry.
 
-        Together they may be as large as one command. Those that are ``withdrawn`` when
-        the entry is made are left out, and get the outcome LEFT_OUT.
+        The size limit of one command applies to the whole group. Commands that are
+        ``withdrawn`` by the time the entry is made are left out, and get the outcome
+        LEFT_OUT.
         """
 
     async def barrier(self, *, deadline_s: float) -> int:
@@ -54,10 +55,10 @@ class Consensus(Protocol):
         """
 
     async def read_barrier(self, *, deadline_s: float) -> int:
-        """Like ``barrier``, but cheaper: it may overtake our queued commands."""
+        """Like ``barrier``, but cheaper: it does not wait for our queued commands."""
 
     async def catch_up(self, *, deadline_s: float) -> bool:
-        """Like ``read_barrier``, but it never writes; False if it does not succeed."""
+        """Like ``read_barrier``, but never writes to the log. False on failure."""
 
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """Return True once ``index`` is applied here; False at the deadline."""
@@ -66,16 +67,16 @@ class Consensus(Protocol):
         """Like ``wait_applied``, but the entry is also on this replica's disk."""
 
     def may_apply(self, part: bytes) -> bool:
-        """False if no unapplied entry in this replica's log contains ``part``.
+        """True if an entry that is not applied yet may contain the bytes ``part``.
 
-        Always True while the replica is joining, as the log on its lost disk may have
-        been longer.
+        This searches this replica's log. It is always True while the replica is
+        joining, as the log on its lost disk may have been longer.
         """
 
     def view(self) -> ClusterView:
         """Return this replica's current view of the cluster.
 
-        Cheap enough per request.
+        This is cheap enough to call for each request.
         """
 
 
@@ -83,8 +84,9 @@ class Consensus(Protocol):
 class Roster:
     """The members after a change. Those in ``joining`` do not vote yet.
 
-    If the replica that was added cannot join now, ``refusal`` is the code with which it
-    and this replica refuse each other, or ``trouble`` says why they cannot connect.
+    If an added replica cannot join now, one of two fields says why. ``refusal`` is the
+    error code if it and this replica reject each other's connection. ``trouble`` is set
+    if they cannot connect at all.
     """
 
     epoch: int
@@ -95,7 +97,7 @@ class Roster:
 
 
 class AllMembers(Protocol):
-    """Queries all members, and needs no leader. Each message may have 256 KiB."""
+    """Queries all members, without needing a leader. Messages are up to 256 KiB."""
 
     def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
         """Let ``handler`` answer the questions on ``topic``, each within 10 s."""
@@ -111,7 +113,7 @@ class AllMembers(Protocol):
 
 
 class Operated(Consensus, AllMembers, Protocol):
-    """The same log, with the operations for operators.
+    """``Consensus`` plus the operations that operators use.
 
     Membership changes are idempotent. They raise ChangeRefused, UnknownMember,
     AskAnotherMember or a subclass of NotReplicated.
@@ -161,7 +163,7 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     check: NamedCheck | None = None
     # The address that registered the check; empty if it is not known.
     origin: str = ""
-    # Another probe at the same time. It is enough if one of the two passes.
+    # A second probe that runs at the same time. It is enough if one of the two passes.
     alternative: ProbeTarget | None = None
 
     @property
@@ -171,7 +173,7 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def work(self) -> int:
-        """Roughly how many plain probes it costs. gRPC costs about as much as TLS."""
+        """The probe's cost, in plain probes. A probe with TLS or gRPC costs more."""
         if self.kind == "http":
             is_costly = self.path.startswith("https:")
         else:
@@ -197,8 +199,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     wrong_status: int = 0
     # How long the probe took inside a worker process, without the IPC. Otherwise 0.
     took_s: float = 0.0
-    # Inconclusive only because the registry's process was paused, so the probe is
-    # retried soon.
+    # True if the probe is inconclusive only because the registry's process was paused.
+    # The probe is then retried soon.
     stood_still: bool = False
 
 
@@ -217,11 +219,11 @@ class TaskObserver(Protocol):
     """Notes failures of background tasks. It must not block."""
 
     def observe_task_failure(self, task: str) -> None:
-        """A task that goes on in the background failed, and starts again."""
+        """Count a background task that failed and is being restarted."""
 
 
 class DutyObserver(TaskObserver, Protocol):
-    """Counts the results of the leader's duties. It must not block."""
+    """Counts the results of the leader's background work. It must not block."""
 
     def observe_check(self, *, kind: str, passed: bool, latency_s: float) -> None:
         """One probe was made by the leader's scheduler."""
@@ -230,13 +232,13 @@ class DutyObserver(TaskObserver, Protocol):
         """Registrations were evicted by ``lease_expired`` or ``deregister_after``."""
 
     def observe_hold(self) -> None:
-        """The leader began to hold evictions back (mass expiry)."""
+        """Count one pause of evictions, made as too many leases expired at once."""
 
     def observe_opinion(self, result: str) -> None:
-        """Count a second opinion on a failed probe.
+        """Count a failed probe that a second replica repeated (a second opinion).
 
-        ``result`` is ``given`` if we gave it, or ``agreed`` or ``disagreed`` if we
-        asked.
+        ``result`` is ``given`` if this replica repeated the probe. It is ``agreed`` or
+        ``disagreed`` if this replica asked another one to.
         """
 
     def observe_revivals(self, count: int) -> None:

@@ -31,9 +31,10 @@ def cause_for(cause: str, sees: Sees) -> str:
 def token_name_for(name: str, sees: Sees, *, shares_permission: bool) -> str:
     """Return the name of a token, or a placeholder if the client may not see it.
 
-    A token is often named after its service, so its name can reveal that service.
-    Clients that share a policy, a lock or a key may see each other's names:
-    ``shares_permission`` means that the client has the permission that the token used.
+    A token is often named after its service, so its name can reveal that service. But
+    clients that share a policy, a lock or a key may see each other's names. Pass
+    ``shares_permission`` if the client has the same permission that the named token
+    used.
     """
     return name if not name or shares_permission or sees(name) else HIDDEN_TOKEN
 

@@ -18,7 +18,7 @@ class MemberList:
         self._text = self._tag = ""
 
     def news_for(self, tag: str) -> str:
-        """Return the current list, or "" if the client's tag is up to date."""
+        """Return the member list, or "" if ``tag`` shows that the client has it."""
         if (now_s := self._now_s()) >= self._fresh_until_s:
             view, self._fresh_until_s = self._view(), now_s + FRESH_S
             urls = (member.advertise for member in view.members)

@@ -14,7 +14,8 @@ from registry.limits.budgets.pacer import Lane
 # How many candidates get the exact, expensive comparison.
 CANDIDATES = 200
 COMPARED_CHARS = 64
-# As difflib measures it, from 0 to 1.
+# A name that is less similar than this is not suggested. difflib measures similarity
+# from 0 to 1.
 MIN_SIMILARITY = 0.6
 
 _SEPARATORS = str.maketrans("", "", "-_. ")

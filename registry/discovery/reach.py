@@ -43,17 +43,19 @@ class Gap(Struct, frozen=True, gc=False):
 class Reach(Struct, frozen=True, gc=False):
     """Where the calls of a service go, and which routes lead to no instance."""
 
-    # The service that gets the ordinary calls: this service or a failover service.
-    # Empty if no service gets them.
+    # The service that gets the ordinary calls, which are those that match no special
+    # route. It is this service or a failover service, or empty if the calls fail.
     taken_by: str
-    # In the order of the routes, so the gap for ordinary calls comes last.
+    # The routes that lead to no instance, in the policy's order. The default route
+    # comes last.
     gaps: tuple[Gap, ...] = ()
     # How many of its own listed instances have a rolled-back or retired version.
     retired: int = 0
 
 
-# Caches each result together with the indexes of its inputs. An index may repeat after
-# a restore, so the caches are keyed by the instance store, which a restore replaces.
+# Caches each ``Reach`` together with the log indexes of the data that it was computed
+# from. An index may repeat after a restore, so there is one cache per instance store,
+# and a restore replaces that store.
 _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
@@ -67,7 +69,10 @@ def policy_matters(catalog: Catalog, name: str) -> bool:
 
 
 def reach_of(catalog: Catalog, name: str) -> Reach:
-    """Return the reach of a service. It is computed again only after a change."""
+    """Return where a service's calls go.
+
+    The result is cached until its inputs change.
+    """
     if not policy_matters(catalog, name):
         return Reach(name if catalog.counts(name)[1] else "")
     if (kept := _kept.get(catalog.instances)) is None:
@@ -96,7 +101,10 @@ def is_replaced(catalog: Catalog, name: str) -> bool:
 
 
 def would_reach(catalog: Catalog, name: str, source: str) -> bool:
-    """True if ordinary calls would reach a remote service's instances as stand-ins."""
+    """True if a failover to the remote service ``source`` would serve the calls.
+
+    Only ordinary calls count, which are those that match no special route.
+    """
     ours = callee_in(catalog, name)
     theirs = Callee(source, catalog.service(source), ours.policy)
     taken = {*ours.addresses, *catalog.vacated(name)}

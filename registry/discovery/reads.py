@@ -1,7 +1,8 @@
 """Reads one service, all services or the counts, at the requested consistency.
 
 A plain read waits for nothing: it uses the views of this replica's catalog. Invariant
-I10 defines what a replica may return in that case. A read can ask for more:
+I10 in docs/internals/architecture.md defines what a replica may return in that case.
+A read can ask for more:
 
     min_index   wait until this replica has applied that index (read your writes)
     consistent  see every write that was acknowledged before the read began (a barrier)
@@ -79,7 +80,7 @@ EVERY = InstanceFilter(status=None)
 class Provenance:
     """How outdated a response may be. It is sent with the response (I10)."""
 
-    # How far this replica may be behind the leader; None if the lag is negligible.
+    # How far this replica may be behind the leader. None if the lag is negligible.
     age_ms: int | None = None
     # True if this replica has not caught up, and the reader accepts that.
     stale: bool = False
@@ -136,12 +137,15 @@ class Discovery:
         return Provenance(age_ms=answer_age_ms(view), stale=True)
 
     def is_fresh(self) -> bool:
-        """True if a plain read may be served now, without reporting an age (I10)."""
+        """True if this replica is so current that responses need no age (I10)."""
         view = self._consensus.view()
         return view.caught_up and answer_age_ms(view) is None
 
     def silent_ms(self) -> int:
-        """Return the time since the leader was last heard, or the lag if longer."""
+        """Return the time since the last message from the leader.
+
+        If this replica's state is older than that, return the state's age instead.
+        """
         return int(self._consensus.view().age_s * 1000)
 
     def is_known(self, name: str) -> bool:
@@ -166,18 +170,22 @@ class Discovery:
         return self._catalog.index
 
     def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """List one service. An unknown one is empty, at the index of its removal."""
+        """List the instances of one service.
+
+        An unknown service is empty, and has the index of the latest removal of a
+        service.
+        """
         view = self._catalog.service(name)
         if view is None:
             return ServiceAnswer(name, self._catalog.instances.removal_index, ())
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """Return the instances to filter, for callers that filter in slices.
+        """Return the instances that a caller must still filter with ``wanted``.
 
-        The filters HEALTHY and EVERY are already applied. Healthy but ejected instances
-        are left out, unless no other instance matches. The result does not change
-        later.
+        This lets the caller filter a large service in slices. The filters HEALTHY and
+        EVERY are already applied. Healthy but ejected instances are left out, unless no
+        other instance matches. The result does not change later.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -185,7 +193,10 @@ class Discovery:
         return ServiceAnswer(name, view.index, _candidates_in(view, wanted))
 
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
-        """Like ``candidates``, with all instances of each address, and unfiltered."""
+        """Like ``candidates``, but include all instances that share an address.
+
+        The caller must still apply the filter to them.
+        """
         view = self._catalog.service(name)
         representatives = self.candidates(name, wanted)
         if view is None or not view.crowds:
@@ -207,7 +218,7 @@ class Discovery:
         return None if found is None else found.name or None
 
     def holder_of(self, service_id: str) -> str | None:
-        """Return the service that holds this id, so that no other can use it."""
+        """Return the service that holds this id. No other service can use the id."""
         found = self._catalog.holder(service_id)
         return None if found is None else found.name
 
@@ -244,7 +255,7 @@ class Discovery:
         return None if record is None else for_callers(record.policy)
 
     def policy_position(self, name: str) -> int:
-        """Return the position at which that policy was set; 0 if there is none."""
+        """Return the log position at which ``policy(name)`` was set, or 0 if none."""
         record = self._catalog.policies.get(name)
         return record.position if record and for_callers(record.policy) else 0
 
@@ -259,7 +270,10 @@ class Discovery:
     def names(
         self, datacenters: Collection[str] = (), part: Part | None = None
     ) -> Sequence[str]:
-        """Return our services, and those of some datacenters; sorted and immutable."""
+        """Return the sorted names of our services and those of ``datacenters``.
+
+        The caller must not change the result.
+        """
         if part:
             return list(filter(part.has, self.names(datacenters)))
         own = self._catalog.names()
@@ -338,9 +352,10 @@ def _candidates_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance,
 def _has_metadata(
     metadata: Mapping[str, MetadataValue], wanted: Iterable[tuple[str, str]]
 ) -> bool:
-    """Return True if all wanted values are there.
+    """Return True if the metadata has all wanted values.
 
-    Values that are not strings are compared as JSON. Python writes true as True.
+    Values that are not strings are compared as JSON. Booleans ignore case, because
+    Python clients send ``True``.
     """
     return all(
         key in metadata and _is_written(metadata[key], text) for key, text in wanted
@@ -353,5 +368,5 @@ def _is_written(value: MetadataValue, text: str) -> bool:
 
 
 def as_text(value: object) -> str:
-    """Return a metadata value as queries write it."""
+    """Return a metadata value as the text that a query must give to match it."""
     return value if isinstance(value, str) else orjson.dumps(value).decode()

@@ -5,8 +5,8 @@ how they changed. A watcher asks what has changed since the last index that it s
 then reads the current state. So it misses no change and never sees an older state, and
 intermediate states cost nothing. A lease renewal is not a change.
 
-We rejected storing the events themselves. They need more memory, and a slow watcher
-would get states that are no longer true.
+Storing each change as an event would need more memory, and a slow watcher would get
+states that are no longer true.
 """
 
 import asyncio
@@ -23,14 +23,14 @@ from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
 # How many watchers are woken per iteration of the event loop. They do their work in the
-# next iteration, where the pacer cannot measure it.
+# next iteration, where the pacer cannot limit its duration.
 MAX_WOKEN = 1_000
 # How long a new watcher may wait while this replica shuts down. It must get its
 # response before the replica exits, but an immediate response would make it poll in a
 # tight loop.
 LATE_WAIT_S = 1.0
 
-# The log index of the change, and the instance or the policy.
+# The log index of a change, and the key of the instance or policy that changed.
 Change = tuple[int, Key]
 # What a watcher follows. A name is one service, and None is all local services. A set
 # is all local services and all services of those datacenters.
@@ -63,16 +63,17 @@ class Watch(Listener):
         self._max_remembered = max_remembered
         self._changes: deque[Change] = deque()
         self._newest: dict[str, int] = {}
-        # Changes up to this index are forgotten.
+        # Changes up to and including this log index are no longer remembered.
         self.floor = 0
         # The index of the last change of any of our own services.
         self.latest = 0
         # The index of the last change in each other datacenter, if that is after
         # ``floor``.
         self._latest_there: dict[str, int] = {}
-        # All watchers of other datacenters wait under ``ANYTHING``.
+        # The waiting watchers, by what they watch. All watchers of other datacenters
+        # are stored under the key ``ANYTHING``.
         self._waiting: dict[Watched, dict[asyncio.Future[None], None]] = {}
-        # The watchers that will be woken in the next turns of the loop.
+        # The watchers that will be woken in the next iterations of the event loop.
         self._due: deque[asyncio.Future[None]] = deque()
         self._is_closed = False
         machine.listen(self)
@@ -81,7 +82,8 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        self.policy_changed(name)  # The policy's event contains the vacated addresses.
+        # Watchers get the vacated addresses in the event for the policy.
+        self.policy_changed(name)
 
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
@@ -115,9 +117,10 @@ class Watch(Listener):
     def since(
         self, index: int, names: Collection[str] | None = None
     ) -> list[Change] | None:
-        """Return the changes after ``index``, the oldest first; None if it is too old.
+        """Return the changes after ``index``, oldest first.
 
-        If ``names`` is given, return only the changes of those services.
+        Returns None if changes that old are no longer remembered. If ``names`` is
+        given, only the changes of those services are returned.
         """
         if index < self.floor:
             return None
@@ -134,7 +137,7 @@ class Watch(Listener):
         return found
 
     def has_changed(self, name: Watched, index: int) -> bool:
-        """Return whether what is watched has changed after ``index``."""
+        """True if the watched services have changed after ``index``."""
         if name is None:
             return self.latest > index
         if not isinstance(name, str):
@@ -149,10 +152,10 @@ class Watch(Listener):
         return index < self.floor or self._newest.get(name, 0) > index
 
     async def confirm(self, index: int, *, deadline_s: float) -> None:
-        """Wait until this replica has reached an ``index`` that a client knows.
+        """Wait until this replica has reached an ``index`` that a client has sent.
 
-        Raises IndexUnknownHistory if the cluster never had it, or a subclass of
-        NotReplicated.
+        Raises IndexUnknownHistory if the cluster never reached that index, or a
+        subclass of NotReplicated.
         """
         if index <= self._catalog.index:
             return
@@ -164,7 +167,7 @@ class Watch(Listener):
             )
 
     async def wait(self, name: Watched, index: int, *, deadline_s: float) -> bool:
-        """Wait until what is watched has changed after ``index``.
+        """Wait until the watched services have changed after ``index``.
 
         Return False at the deadline, and when this replica stops.
         """
@@ -181,7 +184,7 @@ class Watch(Listener):
         return True
 
     def next_change(self, name: Watched) -> asyncio.Future[None]:
-        """Return a future that is done when what is watched may have changed."""
+        """Return a future that is done when a watched service may have changed."""
         name = ANYTHING if isinstance(name, frozenset) else name
         woken = asyncio.get_running_loop().create_future()
         waiting = self._waiting.setdefault(name, {})

@@ -1,8 +1,9 @@
 """Detects when this replica is overloaded: a heartbeat would have to wait too long.
 
 The signs are that the event loop lags, that a queue on a heartbeat's path is long, or
-that connections are refused. One long turn is not an overload, so two checks in a row
-must agree. During an overload, leases do not expire (`health/leases/postponement.py`).
+that connections are refused. One slow iteration of the loop is not an overload, so two
+checks in a row must agree. During an overload, leases do not expire
+(`health/leases/postponement.py`).
 """
 
 import asyncio
@@ -12,11 +13,12 @@ from math import inf
 import structlog
 
 OVERLOAD = "overload"
-# Impatient clients give up after a second or two.
+# A wait longer than this is a sign of overload. Impatient clients give up after a
+# second or two.
 LONG_WAIT_S = 0.5
 LOOK_EVERY_S = 0.1
-# An overload is reported for this long after its last sign. The other replicas learn of
-# it only once a second, and clients that gave up need a moment to return.
+# An overload is reported for this long after its last sign. The other replicas learn
+# about it only once a second, and clients that gave up need a moment to reconnect.
 LINGERS_S = 3.0
 # Operators are warned once an overload has lasted this long.
 LASTS_S = 10.0 + LINGERS_S
@@ -64,7 +66,7 @@ class Overload:
         self._is_lasting = is_lasting
 
     def problems(self) -> tuple[str, ...]:
-        """Return the code for `degraded`, if the overload lasts."""
+        """Return the problem code for `degraded`, if the overload has lasted long."""
         return (OVERLOAD,) if self._is_lasting else ()
 
     def counters(self) -> dict[str, float]:

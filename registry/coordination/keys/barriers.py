@@ -3,7 +3,8 @@
 A barrier costs one round trip to a majority, regardless of how many readers wait for
 it. Busy clients would form many small groups, each with its own barrier. So when many
 readers are waiting, the next barrier is delayed briefly, until the clients that just
-got a response have sent their next read. The write batcher does the same.
+got a response have sent their next read. The batcher of log writes gathers its writers
+in the same way.
 """
 
 import asyncio
@@ -14,9 +15,10 @@ from registry.replication.shared import Shared
 
 # A barrier is delayed to gather readers only if at least this many were waiting.
 CROWD = 8
-# The delay ends when this share of the expected readers has joined.
+# That delay ends when this share of the readers of the last barrier has joined again.
 ENOUGH_SHARE = 0.9
-# Otherwise the delay lasts as long as the last barrier took, within these bounds.
+# If too few readers join, the delay lasts as long as the last barrier took, but stays
+# within these bounds.
 MIN_GATHER_S, MAX_GATHER_S = 0.001, 0.01
 
 
@@ -29,11 +31,12 @@ class SharedBarriers:
         self._tasks: set[asyncio.Task[None]] = set()
         # The number of readers that wait for the next barrier, and for any barrier.
         self._joined = self._waiting = 0
-        # How many readers were waiting when the last barrier ended, and how long that
-        # barrier took.
+        # ``_crowd`` is how many readers were waiting when the last barrier ended, and
+        # ``_took_s`` is how long that barrier took.
         self._crowd, self._took_s = 0, 0.0
-        # If several barriers end in a row, only the first updates ``_crowd``, because
-        # the later ones see only the remaining readers.
+        # True if a barrier has ended since the newest barrier began. If several
+        # barriers end in a row, only the first updates ``_crowd``, because the later
+        # ones would count only the readers that are left.
         self._has_ended = False
         self._has_gathered = asyncio.Event()
 

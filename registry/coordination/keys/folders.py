@@ -33,7 +33,7 @@ class _Scope(NamedTuple):
 
 
 class Folders:
-    """The keys that one reader may see. The store may change between two steps."""
+    """The keys that one reader may see. The store may change between two calls."""
 
     def __init__(self, keys: KeysMachine, patterns: Iterable[str], lane: Lane) -> None:
         """``patterns`` are keys, and prefixes that end in a star."""
@@ -83,7 +83,7 @@ class Folders:
         return total
 
     def _within(self, prefix: str) -> list[_Scope]:
-        """Return the scopes below a prefix that the reader may see."""
+        """Return the parts of the tree below a prefix that the reader may see."""
         if any(not one.is_single and one.covers(prefix) for one in self._scopes):
             return [_Scope(prefix, is_single=False)]
         return [one for one in self._scopes if one.stem.startswith(prefix)]

@@ -17,7 +17,7 @@ def key_mistake(key: str, *, must_be_clean: bool = True) -> str:
 
 
 def cleaned(key: str) -> str:
-    """Return a key as Go's router cleans it.
+    """Remove ``//``, ``.`` and ``..`` from a key, as Consul's HTTP router does.
 
     >>> cleaned("/a//b/../c/"), cleaned("/"), cleaned("a/.lock")
     ('a/c/', '', 'a/.lock')

@@ -1,4 +1,4 @@
-"""Limits the memory that slow responses hold in values that were since replaced.
+"""Limits the memory of replaced values that slow responses still refer to.
 
 A large response shows the keys as of one moment, and keeps their values in memory until
 its client has read them. When a value is replaced or deleted, its size is counted if a
@@ -49,7 +49,10 @@ class OldValues(KeysListener):
             self._holders.pop(holder, None)
 
     def keys_restored(self) -> None:
-        """Count all pairs as replaced, using the new store's size as an estimate."""
+        """After a restore, count every old key and value as replaced.
+
+        The size of the old store is unknown, so the new store's size is the estimate.
+        """
         store = self._keys.store
         self._count(store.size_bytes + PAIR_BYTES * len(store.pairs))
 

@@ -22,14 +22,16 @@ from registry.state.keys.machine import KeysMachine
 from registry.state.keys.records import Pair
 from registry.state.keys.store import Store
 
-# The memory limit for all copies and their renderings. An outdated copy still counts
-# while it is in use.
+# The memory limit for all copies of trees, and for the responses rendered from them. An
+# outdated copy still counts while it is in use.
 MAX_BYTES = 64 * MIB
-# New readers get a new copy when the renderings of a tree have grown to this size.
+# When a copy and its rendered responses grow beyond this size, new readers get a new
+# copy.
 MAX_TREE_BYTES = MAX_BYTES // 4
-# A tree up to this size is never refused, and is copied without waiting for a turn.
+# A tree up to this size is never refused, and is copied without first yielding to the
+# event loop.
 SMALL_BYTES = 256 * KIB
-# Roughly the memory that a copy needs for each key, and for itself.
+# The approximate memory of a copy: this much per key, and this much fixed overhead.
 KEY_BYTES, TREE_BYTES = 8, 4 * KIB
 SCANNED_AT_ONCE = 2_000
 
@@ -37,7 +39,7 @@ _modified_at = attrgetter("modified_at")
 
 
 class Tree:
-    """The pairs of a prefix at one moment, in order."""
+    """A sorted copy of the keys and values below a prefix, taken at one moment."""
 
     def __init__(self, store: Store, prefix: str, change: asyncio.Future[None]) -> None:
         self.prefix = prefix
@@ -45,7 +47,7 @@ class Tree:
         self.size_bytes = KEY_BYTES * len(self.pairs)
         # Done once the copy is outdated.
         self.change = change
-        # The highest position among the tree's keys and deletion stamps. Valid once
+        # The log position of the latest write or deletion in the tree. Valid once
         # ``is_scanned`` is true.
         self.newest_at = 0
         self.is_scanned = False
@@ -54,7 +56,7 @@ class Tree:
         self.renderings: dict[Hashable, Any] = {}
 
     def scan(self) -> Iterator[None]:
-        """Find ``newest_at`` in steps. Several callers may take turns."""
+        """Compute ``newest_at`` in steps. Concurrent callers share the work."""
         for position in self._highest:
             self.newest_at = max(self.newest_at, position)
             yield
@@ -87,7 +89,10 @@ class Trees:
         return None if tree is None or tree.change.done() else tree
 
     def position(self, tree: Tree) -> int:
-        """Return the position of a current tree that was scanned (see `store.py`)."""
+        """Return the log position of a tree's last change (see `store.py`).
+
+        The copy must be up to date, and its ``scan`` must have finished.
+        """
         return max(tree.newest_at, self._keys.store.stamp_of_folder(tree.prefix))
 
     async def read(self, prefix: str) -> tuple[Tree | None, int]:
@@ -107,8 +112,10 @@ class Trees:
                 self.grow(tree, 0)
                 async for _ in self._lane.paced(tree.scan()):
                     pass
-        # The stamps of an outdated tree may be too new. The position of the whole store
-        # serves as well: it is no lower than the true one, and below the next change.
+        # If the tree changed meanwhile, the store's deletion stamps may be newer than
+        # this copy. Then return the position that the whole store had before the scan:
+        # it is no lower than the copy's true position, and lower than that of the next
+        # change.
         return tree, began_at if tree.change.done() else self.position(tree)
 
     @contextmanager

@@ -1,4 +1,7 @@
-"""Wakes the blocking reads of keys, trees and sessions. Each subject has one future."""
+"""Wakes the blocking reads of keys, trees and sessions.
+
+There is one future for each key, tree or session that is being watched.
+"""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -10,7 +13,8 @@ from sortedcontainers import SortedSet
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.store import common_prefix
 
-# How often to check for contact with the leader while non-stale reads are waiting.
+# How often to check that this replica is in contact with the leader, while reads that
+# do not accept stale data are waiting.
 CHECK_LEADER_EACH_S = 0.2
 
 

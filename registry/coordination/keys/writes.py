@@ -1,8 +1,9 @@
 """Proposes writes of keys and sessions to the log, and turns refusals into errors.
 
 Key writes wait in queues that are limited by bytes, so a heartbeat or renewal never
-waits behind more than one large value per replica. Small writes have their own queue.
-That gives them the same guarantee, and large writes cannot crowd them out.
+waits behind more than one large value per replica. Small key writes have their own
+queue, so they do not wait behind many large values either, and large writes cannot
+crowd them out.
 """
 
 import secrets
@@ -47,17 +48,19 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session, Terms
 from registry.state.keys.transactions import Report
 
-# Per replica, the byte limits for key writes in flight to the log, and for queued ones.
+# Byte limits of the two queues of key writes on a replica: first for the writes that
+# are in flight to the log, then for the writes that wait.
 SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
 LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
-# A write is small if its data plus the charge for its touched keys is at most this.
+# A write uses the queue for small writes if its data, plus ``TOUCHED_KEY_BYTES`` for
+# each key that it touches, is at most this size.
 SMALL_WRITE_BYTES = 16 * KIB
 # The queue charges these extra bytes for each command, and for each key that the
 # command touches through a tree or a session. That limits how long an entry takes to
 # apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
-# Give up deleting a tree after this many rounds: other clients may refill it as fast as
-# it is deleted.
+# Give up deleting a large tree after this many partial deletions: other clients may
+# refill the tree as fast as it is deleted.
 MAX_DELETE_ROUNDS = 100
 _DELETING_ONE = (Verb.DELETE, Verb.DELETE_IF)
 
@@ -84,14 +87,15 @@ class KeyWrites(KeysListener):
         self._small = _Queue(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
         self._large = _Queue(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
         self._urgent = CommandGroups(context.proposals)
-        # The reports of the transactions in flight, by ticket; None until applied.
+        # Maps the random id (ticket) of each transaction in flight to its results. The
+        # value is None until the transaction is applied.
         self._reports: dict[bytes, Report | None] = {}
         # How many sessions clients have destroyed through this replica.
         self.destroyed = 0
         context.keys.listen(self)
 
     def keys_restored(self) -> None:
-        """Do nothing: a transaction that arrived inside a snapshot has no report."""
+        """Do nothing: a snapshot does not contain the results of transactions."""
 
     def transacted(self, ticket: bytes, report: Report) -> None:
         if ticket in self._reports:
@@ -113,7 +117,7 @@ class KeyWrites(KeysListener):
         deadline_s: float,
         user: str = "",
     ) -> Report:
-        """Carry out all operations or none, and report on each."""
+        """Carry out all operations or none, and return the result of each."""
         ticket = secrets.token_bytes(12)
         command = Transact(
             operations=tuple(operations),
@@ -149,7 +153,8 @@ class KeyWrites(KeysListener):
                     return
                 self.within_limits(await self._transact(some, deadline_s(), _REMOVALS))
                 has_begun = True
-        # This error tells the client that nothing has changed.
+        # NotReplicated tells the client that nothing has changed, which is untrue once
+        # some keys are deleted.
         except NotReplicated as error:
             if not has_begun:
                 raise
@@ -236,8 +241,8 @@ class KeyWrites(KeysListener):
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
-                # Any user can fill the reserve for locks, so the quota reserve is added
-                # on top of it.
+                # Any user can fill the store's extra space for locks. So the quota's
+                # reserve is granted in addition to that space.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
@@ -247,7 +252,7 @@ class KeyWrites(KeysListener):
         return code
 
     def _growth(self, command: Transact) -> tuple[Thing, int]:
-        """Return the key that grows the most, and the approximate total growth."""
+        """Return the key that grows most, and the approximate total growth in bytes."""
         more: dict[str, int] = {}
         for operation in command.operations:
             if operation.verb in STORING:
@@ -288,8 +293,8 @@ class _Queue:
     ) -> None:
         self._limit = under_way_bytes + waiting_bytes
         self._held: Holdings[object] = Holdings()
-        # This queue's own limit is only reached through writes whose clients have
-        # disconnected.
+        # ``_held`` normally refuses writes first. This queue's higher limit is reached
+        # only if it still holds writes whose clients have disconnected.
         self._queue = WriteQueue(
             context.clock,
             context.proposals.has_leader,

@@ -46,8 +46,8 @@ from registry.state.locks.limits import MAX_TTL_S, elected_service
 from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
-# An instance that a rollback has unlisted waits this long before it takes a vacant
-# leadership, so that other candidates can take it first.
+# If a rollback has taken an instance off the list, the instance waits this long before
+# it becomes its service's leader, so that other candidates can win first.
 HEAD_START_S = 0.5
 
 # Why the last holder lost a lock. In messages, each text follows "the lock" or "the
@@ -73,7 +73,7 @@ class Contender:
 
     @property
     def owner(self) -> str:
-        """The token's name and the id, so that no other token can use that id."""
+        """The token's name and the id, joined so that each token has its own ids."""
         return f"{self.client}/{self.id}"
 
 
@@ -120,13 +120,14 @@ class Locks:
         permit: Callable[[], object] = _never,
         user: str = "",
     ) -> Lock:
-        """Take a lock, or renew it if the contender holds it. Fail if another does.
+        """Take a lock, or renew it if the contender holds it. Fail if it is taken.
 
-        An election needs a ``service_id``, and takes the token's permissions in
-        ``permissions``, as a registration does. Its ``holder`` may be empty, and then
-        defaults to the instance's address. If ``address`` is given, the id must be
-        registered at that address, because two processes may share an id. ``permit``
-        raises if the contender has lost its permission during a wait.
+        For an election, ``service_id`` is required, and ``permissions`` are those of
+        the client's token, as for a registration. ``holder`` may then be empty, and
+        defaults to the instance's address. If ``address`` is given, ``service_id`` must
+        be registered at that address, because two processes may share an id. ``permit``
+        is called before each attempt, and raises if the contender has lost its
+        permission while waiting.
         """
         name, clock, quotas = contender.lock, self._context.clock, self._context.quotas
         service = elected_service(name)
@@ -200,7 +201,7 @@ class Locks:
             raise self._not_held(contender)
 
     async def break_lock(self, name: str, fence: int, deadline_s: float) -> None:
-        """End the grant with this fence. Raises LockNotHeld."""
+        """Take the lock from the holder with this fence. Raises LockNotHeld."""
         command = BreakLock(name=name, fence=fence, at_ms=self._context.clock.wall_ms())
         if not await self._propose(command, deadline_s):
             held = self._locks.store.sessions.get(name)
@@ -219,7 +220,8 @@ class Locks:
         try:
             _, failed = await answer
         except OutcomeUnknown as unknown:
-            # Safe because each command names its contender or its fence.
+            # A retry is safe: each command names its contender or its fence, so it
+            # cannot affect a later holder.
             unknown.retry_safe = True
             raise
         if (code := failed.get(place, Code.OK)) is None:

@@ -1,8 +1,8 @@
 """Wakes the clients that wait for locks, and tracks when each lock last changed.
 
-The store keeps no position for a lock that is free or delayed. If a blocking read of
-such a lock used the position of the whole store, it would return whenever any other
-lock changes.
+The store keeps the log position of the last change only for a lock that is held. If a
+blocking read of a free or delayed lock used the position of the whole store, it would
+return whenever any other lock changes.
 """
 
 from collections import OrderedDict
@@ -15,7 +15,11 @@ MAX_REMEMBERED = 20_000
 
 
 class LockWatches(KeyWatches):
-    """Invariant: a lock outside ``_changed_at`` has not changed after ``_known_at``."""
+    """Wakes the blocking reads of locks.
+
+    Invariant: a lock that is not in ``_changed_at`` has not changed after the log
+    position ``_known_at``.
+    """
 
     def __init__(self, locks: LocksMachine, is_fresh: Callable[[], bool]) -> None:
         super().__init__(locks, is_fresh)

@@ -1,13 +1,13 @@
 """Decides which process of a sync may write, and judges the health of a sync.
 
-Ages here are measured with wall clocks. A wrong clock can only make another process
-take over too early or too late: the log fences out the former holder, and copies expire
-only by lease time.
+The age of a sync's report is measured with wall clocks. A wrong clock can only make
+another process take over too early or too late. It cannot corrupt the copies: the log
+rejects the writes of the former holder, and leases do not use the wall clock.
 
 A sync has access only to the services that its token may currently register. It cannot
 see, renew, change or end its copies of other services. Each replica checks this against
-its own token file, for the requests that it receives. If replicas disagree, the last
-report in the log wins.
+its own token file, for the requests that it receives. If the token files of the
+replicas differ, the sync's last report in the log decides.
 """
 
 from collections import Counter
@@ -56,15 +56,16 @@ from registry.wire.findings import Finding
 from registry.wire.syncs import SyncState
 from registry.wire.times import time_of
 
-# How long a different source must wait to take over a sync's name. This is longer than
-# any restart of the holder takes.
+# A process that reads a different source may take over a sync's name only after the
+# holder has not reported for this long. No restart of the holder takes as long.
 OTHER_SOURCE_S = 300.0
 # How long a client is blocked from a sync name after an administrator evicted it.
 BARRED_S = 300.0
-# Limits for the ``Unrenewed`` leases in one report. Services that do not fit are added
-# to a later report, once the earlier leases have ended.
+# The maximum number and total size of the ``Unrenewed`` leases in one report. Services
+# that do not fit are added to a later report, once the earlier leases have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
-# If a token's permissions are longer than this, a report stores only their digest.
+# If the list of a token's permissions is longer than this, a sync's report stores only
+# a hash of the list.
 MAX_PERMISSIONS_BYTES = 4 * 1024
 # The maximum number of services that a problem message names.
 MAX_NAMED = 5
@@ -96,9 +97,9 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
 
 
 def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if the sync is silent, but that leaves no copy in use outdated.
+    """True if the sync has stopped updating, but no copy in use depends on it.
 
-    That is the case if its machine has no containers, or is in maintenance.
+    That is the case if the sync's machine has no containers, or is in maintenance.
     """
     record = catalog.syncs.records[name]
     # A Kubernetes sync also maintains EndpointSlices in its cluster.
@@ -110,7 +111,8 @@ def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
         return record.report.ended_empty and all(drained)
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
-    # A stale sync without copies gives no sign that its source is down on purpose.
+    # If a sync cannot read its source and has no copies, no drained copy can show that
+    # the source is down on purpose. So that case is not harmless.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
     return is_silent and not catalog.copies.has_undrained(name)
 
@@ -138,7 +140,10 @@ def sync_findings(
     has_details: bool = True,
     concerns: Callable[[str], bool] = lambda _problem: True,
 ) -> Iterator[Finding]:
-    """Yield what is wrong with a sync. Details may mention any of its services."""
+    """Yield what is wrong with a sync.
+
+    With ``has_details``, the texts may name any service of the sync.
+    """
     if (record := catalog.syncs.records.get(name)) is None or record.is_removed:
         return
     report, state = record.report, state_of(record, now_ms)
@@ -248,7 +253,10 @@ def _sight(report: SyncReport) -> int:
 def _unrenewed(
     record: SyncRecord, lost: Collection[ServiceName]
 ) -> tuple[Unrenewed, ...]:
-    """Return the leases that the next report must not renew, oldest first."""
+    """Return the leases of the ``lost`` services, oldest first.
+
+    The token may no longer register these services, so its reports do not renew them.
+    """
     last, left = record.report, set(lost)
     newest = Unrenewed(tuple(lost), record.position, record.at_ms, last.ttl_seconds)
     found, room_bytes = [], MAX_UNRENEWED_BYTES
@@ -282,7 +290,7 @@ def _lost_permission(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> 
 
 
 def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
-    """Return a warning if a standby would fail over other services than the holder."""
+    """Return a warning if standby and holder list different services for failover."""
     if set(held.failover) == set(standby.failover):
         return ()
     now, then = (", ".join(one.failover) or "no service" for one in (held, standby))
@@ -340,7 +348,7 @@ class SyncWriter:
         return record
 
     def _may_be_foreign(self, record: SyncRecord) -> bool:
-        """True if the sync has no copies, and may be for another client's services."""
+        """True if the sync has no copies, and may be meant for another client."""
         if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
         if record.term:
@@ -414,8 +422,8 @@ class SyncWriter:
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
             report = replace(report, source_error="", source_age_s=0.0)
             report = replace(report, is_partial=False, is_part_empty=False)
-        # Retry: when a write is refused, this replica has by then applied the report
-        # that it had missed.
+        # The write is refused if this replica had missed a newer report. By then the
+        # replica has applied that report, so try again.
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
@@ -428,12 +436,14 @@ class SyncWriter:
                 if not self._may_take_over(record, report):
                     self.problems = _other_options(record.report, report)
                     return 0
-                # The sync may have copies that this replica has not applied yet.
+                # Catch up before checking access again: the sync may have copies that
+                # this replica has not applied yet.
                 if not self._owns(record):
                     await self._catch_up()
                     self.record()
             elif record is not None and record.term and record.report.source_error:
-                # The process may have identified its source only now.
+                # The last report could not read the source, so this report may be the
+                # first to say which source the process reads.
                 self._demand_same_source(record, report)
             stored = self._within_permissions(record, self._to_store(record, report))
             outcome = await self._store(stored, record.position if record else 0)
@@ -501,10 +511,11 @@ class SyncWriter:
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
 
     def _aged(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """Carry over the age of a link's copies, which a new process does not know.
+        """Add the age of a link's copies to the report of a process without a source.
 
-        The new process's settings do apply, because an operator may need to change them
-        while the source is unreachable.
+        A new process that cannot read its source does not know how old the copies are.
+        Its settings do replace the stored settings, because an operator may need to
+        change them while the source is unreachable.
         """
         if record is None or record.is_removed:
             return report
@@ -512,15 +523,16 @@ class SyncWriter:
         return replace(report, source_age_s=max(report.source_age_s, carried_s))
 
     def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
-        # Otherwise a stopping former holder would overwrite its successor's lease.
+        # A stopping process never takes over. Otherwise a former holder's last report
+        # would overwrite its successor's lease.
         if new.is_stopping:
             return False
         if not record.term:
             return True
         self._demand_same_source(record, new)
         old = record.report
-        # A standby with the missing permissions can rescue the copies that the holder
-        # may no longer renew.
+        # If the holder's token has lost the permission to renew some copies, a standby
+        # that has this permission may take over to keep those copies alive.
         saves = bool(old.unrenewed and new.ttl_seconds) and not self._lost()
         is_better = (saves and _sight(new) >= max(1, _sight(old))) or (
             old.source_age_s >= TAKE_OVER_S and _sight(new) > _sight(old)
@@ -528,7 +540,8 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
-        # A link's process itself protects the copies of a former source.
+        # A link needs no check here: its process makes sure that it does not end the
+        # copies of a former source.
         if is_remote(self._name):
             return
         old = record.report
@@ -546,8 +559,8 @@ class SyncWriter:
             )
 
     def _report_age_s(self, record: SyncRecord) -> float:
-        # Use abs(), so that a report from a clock that ran ahead does not hold the sync
-        # for longer.
+        # Use abs(), so that a report with a time in the future does not delay a
+        # takeover.
         return abs(self._context.clock.wall_ms() - record.at_ms) / 1000
 
     def _is_held(self, record: SyncRecord) -> bool:
@@ -563,8 +576,8 @@ class SyncWriter:
                 return False
             return record.admits(fence) and self._owns(record)
 
-        # Catch up also for a limited token: ``forbidden`` must see a copy that was just
-        # created through another replica.
+        # Also catch up if the token may register only some services: ``forbidden`` must
+        # see a copy that was just created through another replica.
         if not is_holder() or not self._covers("*"):
             await self._catch_up()
             if not is_holder():
@@ -622,8 +635,8 @@ class SyncWriter:
     async def _evict(self, client: str) -> int:
         """Replace a client's sync with a record that blocks the client from the name.
 
-        Otherwise the client's next report would race with the sync that should get the
-        name.
+        Without that record, the client's next report could take the name again before
+        the intended sync does.
         """
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
         ended = 0
@@ -633,8 +646,8 @@ class SyncWriter:
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:
                 return ended
-            # The record is deleted with the last copy, so it may have to be stored
-            # again.
+            # Ending the last copy deletes the blocking record, so it may have to be
+            # stored again.
             if record is None or not record.is_removed:
                 expected = record.position if record else 0
                 await self._store(

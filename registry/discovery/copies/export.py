@@ -5,15 +5,16 @@ replica keeps no state between two pages, because the ``Cursor`` says where to c
 
     no cursor -> the whole list, by name and address -> the changes since it began -> …
 
-1. A page is ``complete`` if the reader then has everything up to one index. The full
-   list is not a snapshot, so it is only complete after the changes made since it began.
+1. A page is ``complete`` if the reader then has everything up to one log index. The
+   full list is not a snapshot, so the reader has everything only after it has also
+   received the changes made since the list began.
 2. The list restarts if the cursor belongs to another cluster, to other patterns or
    permissions, or is older than the changes that ``Watch`` remembers.
 3. No page shows an older state than an earlier page, whichever replica serves it.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
-5. A page is not complete if an election candidate on it changed while the page was
-   built. The page may then show a new leader, while the reader still has the leader tag
-   on the former one.
+5. A page is not complete if it lists a candidate of an election, and that instance
+   changed while the page was built. The page may then show the service's new leader,
+   while the reader's copy of the former leader still has the leader tag.
 """
 
 from bisect import bisect_left
@@ -65,7 +66,7 @@ class Scope(msgspec.Struct, frozen=True):
         return is_own and matches(self.wanted, name) and matches(self.permitted, name)
 
     def denied(self) -> list[str]:
-        """Return the wanted patterns of which no service is permitted."""
+        """Return the wanted patterns that match no service which the reader may see."""
         return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:
@@ -102,7 +103,10 @@ class ExportPages:
         self._page_bytes = page_bytes
 
     async def page(self, cluster_id: str, scope: Scope, cursor: Cursor | None) -> Page:
-        """Return the next page without blocking. The catalog must be at ``seen``."""
+        """Return the next page, without waiting for changes.
+
+        The catalog must already have reached the index ``cursor.seen``.
+        """
         index, digest = self._catalog.index, scope.digest()
         # Changing the digest restarts the full list. That is needed after each schema
         # upgrade that adds data to the pages.
@@ -131,7 +135,10 @@ class ExportPages:
         return Page(found, cursor, is_first=False, is_complete=False)
 
     def _keys(self, scope: Scope, after: Key | None) -> Iterator[Key | None]:
-        """Yield the addresses in scope. A None per service lets the caller pause."""
+        """Yield the addresses in scope, and a None before each service.
+
+        The None lets the caller pause, even while it skips many services.
+        """
         names = self._catalog.names()
         for name in islice(names, bisect_left(names, after[0]) if after else 0, None):
             yield None

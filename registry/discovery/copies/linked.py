@@ -1,4 +1,4 @@
-"""Tells requests which datacenter a service's copies come from, and their age."""
+"""Finds out which datacenter a service's copies come from, and how old they are."""
 
 from registry.discovery.copies.coordinator import age_s, state_of
 from registry.errors import RemoteInstance
@@ -20,7 +20,10 @@ def refuse_copy(catalog: Catalog, service_id: str) -> None:
 
 
 def link_age_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int:
-    """Return the maximum age of a datacenter's copies; 0 if current or absent."""
+    """Return how outdated a datacenter's copies can be.
+
+    Returns 0 if the link to that datacenter is up to date, or does not exist.
+    """
     record = catalog.syncs.records.get(link_name(datacenter))
     if record is None or record.is_removed:
         return 0

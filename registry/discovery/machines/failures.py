@@ -1,7 +1,7 @@
-"""Groups failing instances by host and zone, since one may explain most failures.
+"""Groups failing instances by host and zone, to find a common cause.
 
-Lost instances count, too. Without health checks, they are the only trace that a dead
-host leaves.
+Instances that vanished without deregistering ("lost") also count as failures. Without
+health checks, they are the only sign that a host has died.
 """
 
 from collections import Counter, defaultdict
@@ -27,10 +27,10 @@ MAX_NAMES = 50
 # The summary blames a host or zone only if it has at least this many failures, and more
 # than half of all failures.
 MIN_FAILURES = 3
-# In addition, most of its instances must fail, or its failure rate must be at least
-# this multiple of the rate elsewhere.
+# To be blamed, a host or zone must also have mostly failing instances, or a failure
+# rate of at least this multiple of the rate elsewhere.
 MIN_FACTOR = 2
-# The rate rule does not apply to a host or zone with more than this share of all
+# ``MIN_FACTOR`` does not apply to a host or zone with more than this share of all
 # instances, since most failures would be there anyway.
 NEARLY_ALL = 0.8
 
@@ -95,13 +95,13 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
 
 
 def _is_excused(catalog: Catalog, name: str) -> bool:
-    """True if a service is dismissed, or may be empty."""
+    """True if an operator has dismissed the service's outage, or it may be empty."""
     is_dismissed = catalog.state_of(name) is ServiceState.DISMISSED
     return is_dismissed or catalog.may_be_empty(name)
 
 
 def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
-    """True if an operator has planned or dismissed the end of a registration."""
+    """True if a registration's end is no failure: it was drained, or is excused."""
     name = gone.registration.name
     return _is_excused(catalog, name) or any(
         (line.position, line.service_id)

@@ -19,7 +19,7 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches
 
 EACH_S = 0.25
-# Each pending record adds this much to the pause between two rounds.
+# Each record of a machine that has left adds this much to the pause between two scans.
 PER_RECORD_S = 0.001
 
 _log = structlog.stdlib.get_logger("registry")
@@ -42,7 +42,7 @@ class LeftMachines:
         while True:
             waiting = len(self._context.catalog.instances.annotated.of(*LEFT))
             await asyncio.sleep(EACH_S + waiting * PER_RECORD_S)
-            with suppress(RegistryError):  # The next round finds the same records.
+            with suppress(RegistryError):  # The next scan tries the same records again.
                 await self.remove_vacant()
 
     async def remove_vacant(self) -> None:

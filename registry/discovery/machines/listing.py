@@ -1,7 +1,8 @@
 """Defines the list of machines, for both the command line and the console.
 
 A reader's list contains each machine whose record the reader may see. It also contains
-every other host that a visible instance runs on, or was lost from in the last hour.
+each host without a record, if an instance that the reader may see runs there, or was
+lost there in the last hour.
 """
 
 import re
@@ -77,7 +78,11 @@ class MachineList:
                     self._lost[name].append(r)
 
     async def _is_host(self, machine: Machine) -> bool:
-        """True if instances use this name, and no machine has it as an address."""
+        """True if a name without a machine record should be listed as a host.
+
+        Some instance must use the name, and it must not be the address of another
+        machine.
+        """
         name = machine.name
         is_used = name in self._lost or any(
             name in _listed_under(each.registration) for each in machine.instances
@@ -117,9 +122,10 @@ class MachineList:
 def _listed_under(registration: Registration) -> Sequence[str]:
     """Return the machine names under which an instance appears in the list.
 
-    If the instance's first name is a host name, its other addresses belong to the same
-    machine. If the first name is an IP address, it may be that of a proxy, so the other
-    names are listed too. A copy has exactly one machine, which its sync supplies.
+    An instance can give several names for its machine. If the first is a host name, the
+    others are addresses of the same machine, and only the first is returned. If the
+    first is an IP address, it may belong to a proxy, so all names are returned. A copy
+    has exactly one machine, which its sync supplies.
     """
     if registration.copy is not None:
         return (host_value(site_of(registration)),)

@@ -31,8 +31,8 @@ from registry.support.names.prefix_patterns import matches
 # The maximum number of machines that a request can select by one address.
 MAX_AT_AN_ADDRESS = 100
 _MAX_LOOKED_AT = 1_000
-# How many instances are processed between two pauses. A machine has more only if
-# registrations leak.
+# How many instances are processed before yielding to the event loop. A machine has more
+# instances than this only if registrations leak.
 AT_ONCE = 1_000
 # The id suffix of a record that puts a machine into maintenance.
 MAINTENANCE = "/maintenance"
@@ -85,9 +85,10 @@ _WORST_FIRST = (Status.DRAINING, Status.UNHEALTHY, Status.STARTING, Status.HEALT
 async def instances_on(
     catalog: Catalog, names: Collection[str], sees: Sees, lane: Lane
 ) -> list[Instance]:
-    """Like ``Instances.on_machine``, but it pauses, and leaves out hidden services.
+    """Like ``Instances.on_machine``, but yield to the event loop while searching.
 
-    An instance that is added or removed meanwhile may or may not be in the result.
+    Services that the reader may not see are left out. An instance that is added or
+    removed during the search may or may not be in the result.
     """
     values, named = set(map(host_value, names)), catalog.machines.guests.entries
     guests = dict.fromkeys(chain(*(named.get(name, ()) for name in values)))
@@ -141,7 +142,7 @@ async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> 
 async def nodes_at(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int
 ) -> list[Machine]:
-    """Return up to ``limit`` machines that have ``word`` as an address, not as name."""
+    """Return up to ``limit`` machines whose address, but not name, is ``word``."""
     records = (each.registration for each in catalog.machines.find(word))
     wanted = host_value(word)
     names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
@@ -158,7 +159,7 @@ async def nodes_at(
 async def machines_known_as(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int = 5
 ) -> list[Machine]:
-    """Return the machine with this name, and up to ``limit`` that have this address.
+    """Return the machine named ``word``, and up to ``limit`` with that address.
 
     If no record matches, ``word`` still counts as a machine while instances run on it.
     """
@@ -234,6 +235,6 @@ def is_maintenance(record: Registration) -> bool:
 
 
 def is_within(record: Registration, services: Collection[str]) -> bool:
-    """True if a writer of these services may change a record."""
+    """True if a client that may register these services may change the record."""
     needed = (*record.tags, *dict(record.annotations).get(WRITER, "").split())
     return all(matches(services, pattern) for pattern in needed)

@@ -4,8 +4,8 @@ A writer is identified by its *services*: the names, or prefixes with `*`, that 
 register. Its records apply only to those services. It can remove a record only if it
 has all the permissions of the client that wrote the record.
 
-A maintenance has its own records, which are removed when it ends. So it never races
-with a change to the machine's checks.
+A maintenance is stored in separate records, which are removed when it ends. So starting
+or ending a maintenance cannot overwrite a concurrent change to the machine's checks.
 
 All writes need schema 9, and raise UpgradePending before that. The caller must first
 wait until this replica has applied every acknowledged write.
@@ -62,11 +62,12 @@ class MachineWriter:
         return [r for r in self.records(name) if is_named(r, name)]
 
     def reached(self, word: str) -> list[Registration]:
-        """Like ``records``, plus the records of machines that have this address.
+        """Like ``records``, plus other records of the machines with this address.
 
-        Any token can attach an address to a machine name. So if a record with that name
-        covers services that the address does not apply to, it counts only if it has no
-        address of its own, and applies to no instance that runs elsewhere.
+        Any token can attach an address to a machine name, but only for its own
+        services. So a record of that machine that covers further services is included
+        only if it has no address of its own, and all of its instances are in those
+        services or run at this address.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -90,10 +91,10 @@ class MachineWriter:
         return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
-        """Map each machine with this address to the services the address applies to.
+        """Find the machines with this address, and map each name to some services.
 
-        These are the services that both the client and the writer of the address may
-        register.
+        These are the services for which the address counts: those that both this client
+        and the writer of the address may register.
         """
         found: dict[str, set[str]] = {}
         spellings: dict[str, str] = {}
@@ -130,7 +131,8 @@ class MachineWriter:
 
         The first record covers all services of the client. Each other machine name with
         this address gets a record for the services that the address applies to.
-        Maintenances with different marks do not replace each other.
+        ``mark`` becomes part of the record ids, so maintenances with different marks do
+        not replace each other.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)
@@ -151,7 +153,7 @@ class MachineWriter:
     async def begin_maintenance(
         self, records: Iterable[RegistrationRequest], reason: str, *, deadline_s: float
     ) -> int:
-        """Write the result of ``maintenance_of``; return the index."""
+        """Store the records from ``maintenance_of``, and return the log index."""
 
         async def begin(request: RegistrationRequest) -> int:
             made, _ = await self._registrar.register(request, deadline_s=deadline_s)

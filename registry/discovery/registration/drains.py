@@ -1,8 +1,8 @@
 """Drain and undrain: an operator takes instances out of the list, and puts them back.
 
 A drain names one registration, which may have ended already, or a host with all of its
-instances. It belongs to the address, so it survives restarts of the service. Each of
-these commands may be repeated.
+instances. The drain is stored for the instance's address, so it survives restarts of
+the service. Drain and undrain are both safe to repeat.
 
 Ids and hosts are looked up in this replica's catalog. So the caller must first wait
 until the replica has applied every acknowledged write (``Discovery.reach``).
@@ -34,8 +34,8 @@ from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import datacenter_of
 from registry.wire.advice import ADVICE
 
-# Addresses per command: few enough to forward the command, and to apply it without
-# stalling the event loop.
+# The maximum number of addresses in one command. A larger command could be too large to
+# forward to the leader, or stall the event loop when it is applied.
 KEYS_AT_ONCE = 200
 # How many commands are proposed concurrently. Proposed one by one, the commands for a
 # large host could miss the deadline.
@@ -47,7 +47,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 
 class DrainRequest(msgspec.Struct, frozen=True, gc=False):
-    """The reason and time limit of a drain. A limit of 0 lasts until an undrain."""
+    """The reason and time limit of a drain. With a limit of 0, it never expires."""
 
     reason: str = ""
     limit_seconds: float = 0.0
@@ -115,7 +115,7 @@ class Drains:
         return replace(drained, services=frozenset(name for name, *_ in keys))
 
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
-        """End every drain and maintenance of a host, also of ended instances."""
+        """End every drain and maintenance of a host, even for ended instances."""
         drained = [key for key, _ in self._catalog.drains.all()]
         present = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         keys = await self._at_host(host, drained)
@@ -165,7 +165,8 @@ class Drains:
     async def _at_host(self, host: str, keys: list[Key]) -> list[Key]:
         """Return the keys with exactly this host.
 
-        The catalog's index finds more, as it ignores letter case in an IPv6 zone.
+        The catalog's host index can return further keys, because it ignores letter case
+        in the zone of an IPv6 address.
         """
         wanted = canonical_host(host)
         found: list[Key] = []

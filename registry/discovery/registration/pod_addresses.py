@@ -28,7 +28,8 @@ async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bo
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(host, KUBELET_PORT)
-    # A timeout may be caused by a firewall in front of a kubelet.
+    # Only a refused connection proves that there is no kubelet. A timeout may be caused
+    # by a firewall in front of one.
     except OSError as error:
         return isinstance(error, ConnectionRefusedError)
     writer.close()

@@ -1,8 +1,9 @@
 """Turns validated register, heartbeat and deregister requests into log commands.
 
-With an id, all three can be repeated safely: registering again replaces the
-registration with an equal one, and a second heartbeat or deregistration changes nothing
-more. So an error about an unknown outcome always names the id.
+All three requests can be repeated safely if they name the registration's id:
+registering again replaces the registration with an equal one, and a second heartbeat or
+deregistration changes nothing more. So when the outcome of a write is unknown, the
+error names the id, for the client's retry.
 """
 
 import asyncio
@@ -84,7 +85,7 @@ from registry.support.names.remote_names import is_remote
 
 # The check kind for a registration that gives only a health endpoint.
 DEFAULT_KIND = "http"
-# Time between two warnings about the same shared address.
+# The minimum time between two warnings that several services share the same address.
 SHARED_WARNING_S = 300.0
 # The number of addresses for which the time of the last warning is kept.
 SHARED_WARNED = 1_000
@@ -133,10 +134,10 @@ class CheckRules:
     only fail later.
     """
 
-    # All kinds, and whether the libraries that they need are installed.
+    # Maps each kind of check to True if the libraries that it needs are installed.
     kinds: Mapping[str, bool]
-    # Returns why an IP address may not be checked. Returns '' if it may be, and for
-    # host names.
+    # Returns why health checks may not go to an IP address. Returns '' if they may, or
+    # if it is given a host name.
     literal_refusal: Callable[[str], str]
 
     def judge(self, kind: str, host: str) -> None:
@@ -203,7 +204,7 @@ _REFUSALS: dict[Code, type[RegistryError]] = {
 def _outcome_unknown(
     service_id: ServiceId, *, is_repeatable: bool = True
 ) -> OutcomeUnknown:
-    """Return the error that names the id under which a retry is safe.
+    """Return the error for a timed-out write. It names the id to use in a retry.
 
     ``is_repeatable`` means that the request contained the id, so it is safe to send the
     same request again.
@@ -221,7 +222,10 @@ def _unknown_id(service_id: ServiceId, remedy: str = "") -> UnknownServiceId:
 
 
 def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
-    """Return the error for a refused command, or for a withdrawn one (code None)."""
+    """Return the error for a refused command.
+
+    A code of None means that the command was dropped because its client disconnected.
+    """
     if code is None:
         return ClientGone(
             "not registered: the client disconnected while it waited for a leader"
@@ -260,12 +264,12 @@ class StatusReport(msgspec.Struct, frozen=True, gc=False):
     # The id of the TTL check that the status is for. Empty if it is for the whole
     # instance.
     check: str = ""
-    # Set if the client sent a status word that is only valid for checks.
+    # Set if the client sent a status that only a check can have, such as "warning".
     state: CheckState | None = None
 
     @property
     def finding(self) -> CheckFinding:
-        """This report as the result of its check."""
+        """This report, converted into the result of the TTL check that it names."""
         is_healthy = self.status is Status.HEALTHY
         state = self.state or (CheckState.PASSING if is_healthy else CheckState.FAILING)
         return CheckFinding(self.check, state, self.note)
@@ -315,7 +319,11 @@ class Registrar:
         self._others = CommandGroups(context.proposals)
 
     def rules(self) -> SchemaRules:
-        """Return the newest rules, unless an upgrade is known not to be finalized."""
+        """Return the schema rules to follow.
+
+        These are the newest rules, unless this replica knows that an upgrade has not
+        been finalized yet.
+        """
         return self._proposals.agreed_rules()
 
     async def register(
@@ -374,7 +382,11 @@ class Registrar:
         is_abandoned: Callable[[], bool],
         deadline_s: float,
     ) -> int:
-        """Propose a registration. At a limit, retry in the reserve if the user may."""
+        """Propose a registration.
+
+        If a catalog limit refuses it, try again with the reserve above that limit,
+        provided that the user's quota allows this.
+        """
         quotas = self._quotas
         while True:
             if quotas.is_tight():
@@ -435,10 +447,10 @@ class Registrar:
         permissions: tuple[str, ...] | None = None,
         user: Callable[[], str] = str,
     ) -> bool:
-        """Create or replace a sync's copy. Without a fence, only validate it.
+        """Create or replace a sync's copy. Without a fence, do a dry run.
 
-        Returns True if the copy is kept waiting, because its instance has registered
-        itself. Raises like ``register``, or SelfRegistered or SyncHeld.
+        Returns True if the copy is stored but not listed, because the instance has
+        registered itself. Raises like ``register``, or SelfRegistered or SyncHeld.
         """
         command = self._command(request, may_replace=False, permissions=permissions)
         service_id = command.service_id
@@ -511,11 +523,11 @@ class Registrar:
         return found
 
     def _usable(self, lenient: Check, host: str) -> Check | None:
-        """Return the storable form of a lenient check, or None. It never raises.
+        """Return a lenient check in a form that can be stored, or None to drop it.
 
-        Until the schema for lenient checks is finalized, the cluster behaves like its
-        previous version: with schema 5 it stores an ordinary check, and with the next
-        schema no check.
+        It never raises. Until the upgrade that introduces lenient checks is finalized,
+        the cluster behaves like its previous version: under schema 5 it stores an
+        ordinary check instead, and from schema 6 on it stores no check.
         """
         try:
             self._checks.judge(lenient.kind, host)
@@ -536,10 +548,10 @@ class Registrar:
         name: str = "",
         crashed: str = "",
     ) -> int:
-        """End one registration; with ``name``, only if it is of that service.
+        """End a registration. If ``name`` is given, it must belong to that service.
 
-        ``crashed`` says how its program has failed.
-        Raises like ``register``, or UnknownServiceId.
+        ``crashed`` describes how the instance's process failed, if it did. Raises like
+        ``register``, or UnknownServiceId.
         """
         command = Deregister(
             service_id=service_id,
@@ -562,18 +574,22 @@ class Registrar:
     ) -> int:
         """Renew the lease, then set the reported status if it differs.
 
-        With ``name``, a report counts only if the registration is of that service. The
-        lease is renewed first, since any heartbeat proves that the service lives. Only
-        a heartbeat with a ``sender`` is delayed for batching, and it gets a long delay
-        only if it ``is_routine``. Raises like ``deregister``.
+        If ``name`` is given, the status counts only if the registration belongs to that
+        service. The lease is renewed first, since any heartbeat proves that the service
+        is alive.
+
+        A heartbeat may be delayed so that it shares a log entry with others, but only
+        if ``sender`` is given. A delay above ``SHORT_WAIT_S`` also requires that
+        ``is_routine``, if given, returns True. Raises like ``deregister``.
         """
         try:
             wait_s = self._wait_s(
                 service_id, sender, deadline_s, is_routine, report, name
             )
             if report is not None and report.check and sender and wait_s > SHORT_WAIT_S:
-                # A repeated report of a check also renews the lease, so one command is
-                # enough. If it is refused, the writes below find out why.
+                # A check report that repeats the last result also renews the lease, so
+                # one command is enough. If that command is refused, the separate writes
+                # below determine the error.
                 command = self._check_report(service_id, report.finding, name)
                 with suppress(UnknownCheck, UnknownServiceId):
                     return await self._held(command, sender, wait_s, deadline_s)
@@ -598,7 +614,8 @@ class Registrar:
             and code is _OK
             and self._is_superseded(service_id, index)
         ):
-            # A later registration or deregistration has superseded this status (I5).
+            # While the heartbeat was delayed, the id was registered again or
+            # deregistered. The heartbeat's status is then outdated (I5).
             return index
         reported = await self._write_report(service_id, report, deadline_s, name, warn)
         return max(index, reported)
@@ -621,7 +638,8 @@ class Registrar:
                         service_id, report.finding, deadline_s=deadline_s, name=name
                     )
                 doubt = _no_such_check(report.check, ())
-            # Older versions ignored `check`, so an unknown one is only a warning.
+            # Older versions ignored the field `check`, so an unknown check id gets only
+            # a warning.
             if report.state is not None:
                 warn(f"{doubt}; the heartbeat counts without its status")
                 return 0
@@ -655,10 +673,12 @@ class Registrar:
     def _report_wait_s(
         self, service_id: ServiceId, report: StatusReport, name: str
     ) -> float:
-        """Return the longest wait for a heartbeat with this report."""
+        """Return how long a heartbeat with this status report may be delayed."""
         if report.check:
             if self._why_not_reportable(service_id, report.check):
-                return SHORT_WAIT_S  # A client may repeat this mistake each time.
+                # A client may send the wrong check id in every heartbeat, so still
+                # batch it.
+                return SHORT_WAIT_S
             return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
@@ -735,7 +755,8 @@ class Registrar:
     def _held(
         self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
     ) -> Awaitable[int]:
-        # The report must not overtake the commands being batched.
+        # The report must not overtake commands that are waiting in ``_others``, so it
+        # joins them.
         if self._others.is_gathering:
             return self._propose(command, command.service_id, deadline_s)
         group, place = self._renewer.report(
@@ -773,7 +794,7 @@ class Registrar:
         if registration is None or name not in ("", registration.name):
             # The registration ended after its renewal.
             raise _unknown_id(service_id)
-        # The slot has the instance's own status, which a drain only hides.
+        # Use the slot: it keeps the instance's own status, even during a drain.
         slot = self._catalog.instances.slot_of(registration)
         if not self._changes_status(report, slot):
             return 0
@@ -787,8 +808,9 @@ class Registrar:
         )
         if report.status is Status.HEALTHY:
             command = self._status_by_checks(slot) or command
-        # The report is stale if the registration has expired meanwhile, or was made
-        # again with a status of its own (I5).
+        # The catalog rejects the command as stale if the registration has expired
+        # meanwhile, or was registered again with its own status. That is not an error
+        # (I5).
         return await self._propose(
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
         )
@@ -800,10 +822,10 @@ class Registrar:
         return report.status is not Status.HEALTHY or not self._must_pass_check(slot)
 
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
-        """Return the command for a failing check that a "healthy" report uncovers.
+        """Return a command that sets "unhealthy" if a check is failing, else None.
 
-        The service's own status hid the check's result until now. Returns None if no
-        check fails.
+        This is used when a service reports "healthy". Until then, the status that the
+        service had reported took precedence over the check's result.
         """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
@@ -843,7 +865,10 @@ async def _index_of(
     service_id: ServiceId,
     accepted: tuple[Code, ...] = (),
 ) -> int:
-    """Wait for one command of a group, and raise its refusal."""
+    """Wait for a group of commands, and return its log index.
+
+    Raises the matching error if the command at ``place`` was refused.
+    """
     try:
         index, failed = await group
     except OutcomeUnknown as error:

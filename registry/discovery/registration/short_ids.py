@@ -2,11 +2,12 @@
 
 A protocol derives a short id from a registration; several registrations may have the
 same short id. The index is not part of the catalog. It is built when a client first
-sends what can be a short id, and follows the catalog from then on. So it costs nothing
-until then.
+sends a text that could be a short id, and is kept up to date from then on. If no client
+uses short ids, it costs nothing.
 
-Invariant: while ``_scan`` is None, the index has each present or ended registration
-with a short id. It may also have outdated entries, so a lookup checks what it finds.
+Invariant: while ``_scan`` is None, the index contains every live or ended registration
+that has a short id. It may also contain outdated entries, so a lookup checks each entry
+against the catalog.
 """
 
 from collections import deque
@@ -43,7 +44,8 @@ class ShortIds(Listener):
         self._short_id_of, self.may_be_short = Derivation(lambda _: "", lambda _: False)
         self._is_used = False
         self._ids: dict[str, set[ServiceId]] = {}
-        # The same entries, in the order in which they are checked for removal.
+        # The entries of ``_ids``, in the order in which they are checked for being
+        # outdated.
         self._entries: deque[tuple[str, ServiceId]] = deque()
         self._scan: Iterator[None] | None = None
 
@@ -78,13 +80,15 @@ class ShortIds(Listener):
         rivals = [r for r in found if catalog.registration(r.service_id)]
         own = next((r for r in found if r.service_id == sent), None)
         if own and any(self._has_run_beside(own, other) for other in rivals):
-            # A repeated deregistration must not end another instance.
+            # The registration with this exact id has ended. Return it anyway, so that a
+            # repeated deregistration does not end another instance.
             return own.service_id
         if rivals:
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
         else:
             chosen = max(found, key=self._ended_at)
-            if catalog.holder(chosen.service_id):  # A heartbeat would revive it.
+            # The registration has expired, but a heartbeat would revive it.
+            if catalog.holder(chosen.service_id):
                 rivals = [r for r in found if catalog.holder(r.service_id)]
         meanings = {key_of(r) if by_address else r.service_id for r in rivals}
         if len(meanings) > 1 and chosen.service_id != sent:

@@ -11,12 +11,13 @@ from contextlib import contextmanager
 
 from registry.limits.budgets.memory_budget import CACHES, Evictable
 
-# The budget never refuses an entry up to this size, such as a usual list of instances.
+# An entry up to this size, such as a usual list of instances, is never refused because
+# memory is short.
 LARGE_BYTES = 2 * 1024**2
 
 
 class Cache[K: Hashable, V](Evictable):
-    """Bounded by the sum of its entries' sizes, which are usually bytes.
+    """A cache bounded by the sum of its entries' sizes, which are usually bytes.
 
     When the sum grows beyond the bound, the oldest entries are evicted. ``put``,
     ``touch`` and the end of ``using`` make an entry the newest one; ``get`` does not.
@@ -40,18 +41,20 @@ class Cache[K: Hashable, V](Evictable):
         ``keeps_newest``. ``on_drop`` gets each entry that is evicted, dropped or
         replaced.
 
-        The budget counts ``unit_bytes`` for each unit of size, and ``extra_bytes`` for
-        each entry. With ``unit_bytes=0`` it evicts nothing: that is for small tables
-        whose entries cannot be rebuilt.
+        The replica's memory budget counts ``unit_bytes`` for each unit of size, and
+        ``extra_bytes`` for each entry. With ``unit_bytes=0``, the budget never evicts
+        from this cache. Use that for small tables whose entries cannot be rebuilt.
         """
-        # A lower value takes effect when the next entry grows.
+        # If the owner lowers this limit, nothing is evicted until an entry is added or
+        # grows.
         self.max_size = max_size
         self._overhead = overhead
         self._keeps_newest = keeps_newest
         self._on_drop = on_drop
         self._values: dict[K, V] = {}
         self._sizes: dict[K, int] = {}
-        # The entries that may be evicted, oldest first, with the end of their last use.
+        # The keys that may be evicted, oldest first, each with the time at which its
+        # last use ended.
         self._unused: OrderedDict[K, float] = OrderedDict()
         self._users: dict[K, int] = {}
         self.size = 0
@@ -148,7 +151,10 @@ class Cache[K: Hashable, V](Evictable):
         return self._unused.keys()
 
     def drop_idle(self, before_s: float) -> bool:
-        """Drop the oldest entry if its last use ended before a time; True if it did."""
+        """Drop the oldest entry if unused since ``before_s``.
+
+        True if it was dropped.
+        """
         for key, used_s in self._unused.items():
             if used_s >= before_s:
                 break

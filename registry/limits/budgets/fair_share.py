@@ -2,10 +2,10 @@
 
     0 ------------- everyone -------------- limit -- ever lighter users -- reserve's end
 
-Below the limit, any user may take any amount. At the limit, the heaviest user is
-refused, and the others continue in a reserve. As the reserve fills, ever lighter users
-are refused, so a second client with a leak cannot use it up either. A user that holds
-nothing is refused last.
+Below the limit, any user may take any amount. At the limit, the heaviest user (the one
+that holds the most) is refused, and the others may use a reserve above the limit. As
+the reserve fills, users that hold less and less are refused, so a second client with a
+leak cannot use up the reserve either. A user that holds nothing is refused last.
 
 A user is a token's name, a ServiceAccount, or, without tokens, an IP address.
 """
@@ -17,9 +17,10 @@ WARNING_SHARE = 0.8
 
 
 def is_refused(own: float, heaviest: float, used: float, limit: int) -> bool:
-    """True if a user that holds ``own`` of ``used`` may take no more.
+    """True if a user may take no more of a shared limit.
 
-    ``heaviest`` is the most that any user holds.
+    ``own`` is the amount that this user holds, ``heaviest`` the most that any user
+    holds, and ``used`` the total of all users.
 
     >>> [is_refused(own, 900, 1_000, 1_000) for own in (900, 100)]
     [True, False]

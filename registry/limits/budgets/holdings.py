@@ -5,13 +5,16 @@ from itertools import islice
 
 from registry.limits.budgets.fair_share import is_refused
 
-# Finding the heaviest user scans all users, so it is repeated only once the last one
-# found has shrunk to this share of its amount.
+# Finding the heaviest user scans all users. So the result is reused until that user
+# holds less than this share of its peak amount.
 SEARCH_AT_SHARE = 15 / 16
 
 
 class Holdings[T]:
-    """Tracks things such as connections by user. The owner's limit bounds its size."""
+    """Tracks which user holds which things, such as connections.
+
+    It has no size limit of its own: the owner must limit the number of things.
+    """
 
     def __init__(self) -> None:
         self.used = 0

@@ -2,16 +2,17 @@
 
     | the program, replicated state, connections | metrics | caches | free | reserve |
 
-"Metrics" are the traffic metrics of services (``Figures``). The first part cannot be
-evicted, and its size is not known. So the budget measures the whole process, and has
-one rule: **caches and traffic metrics may take as much as is still free.** They settle
-at half of what the first part leaves, and shrink as that part grows. A badly estimated
-size only shifts this balance.
+"Metrics" are the traffic metrics of services (``Figures``). The first part of the
+diagram is fixed: it cannot be evicted, and its size is not known. So the budget
+measures the whole process, and has one rule: **caches and traffic metrics together may
+be as large as the free memory.** So they settle at half of what the fixed part leaves,
+and shrink as that part grows. A badly estimated size only shifts this balance.
 
 1. Caches are evicted first, beginning with the largest.
-2. Traffic metrics are evicted once the caches are down to their minimum share. Those of
-   ended services go first. Those are also evicted while all traffic metrics exceed
-   ``ENDED_SHARE``, or a stream of short jobs would crowd the caches out.
+2. Traffic metrics are evicted once the caches are down to their minimum share. The
+   metrics of ended services go first. These are also evicted whenever all traffic
+   metrics together exceed ``ENDED_SHARE``. Otherwise many short jobs would crowd the
+   caches out.
 3. Entries that a request is using, and the traffic metrics of a running release, are
    never evicted. But once nothing is free, a cache refuses new entries above
    ``LARGE_BYTES``.
@@ -24,28 +25,29 @@ from math import inf
 from typing import Protocol
 from weakref import WeakSet
 
-# These are shares of the memory limit. The memory beyond the usable share is a reserve
-# for bursts and for the kernel's buffers.
+# The share of the memory limit that the process may use. The rest is a reserve for
+# bursts and for the kernel's buffers.
 USABLE_SHARE = 0.9
-# Memory counts as low until this share is free again, so the alert does not flap.
+# Once memory is low, it counts as low until this share of the limit is free again, so
+# the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
 # A process keeps much of the memory that it frees, and reuses it. So caches and traffic
-# metrics each get LEAST_SHARE even if less seems to be free, and LAST_SHARE if nothing
-# is free.
+# metrics each get LEAST_SHARE of the limit even if less seems to be free. While memory
+# is low, they each get LAST_SHARE.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
-# Traffic metrics are evicted down to this share of their bound. Each eviction scans all
-# service names, so it should be rare.
+# When traffic metrics exceed their limit, they are evicted down to this share of it.
+# Each eviction scans all service names, so it should be rare.
 FIGURES_LEFT = 0.9
 
 
 class Evictable(ABC):
-    """A cache. It adds itself to ``CACHES``."""
+    """A cache that the budget can shrink. It must add itself to ``CACHES``."""
 
     # Once the cache is larger than this, it refuses large new entries. The budget sets
-    # it (rule 3).
+    # this while memory is low (rule 3).
     max_used_bytes: float = inf
 
     @property
@@ -59,7 +61,7 @@ class Evictable(ABC):
 
 
 class Worth(IntEnum):
-    """The order in which the traffic metrics of services are evicted."""
+    """How valuable a service's traffic metrics are. The lowest are evicted first."""
 
     ENDED = 0
     # The service has no instance, but people may look into its outage.
@@ -72,7 +74,10 @@ class Worth(IntEnum):
 
 
 class Figures(Protocol):
-    """A table of traffic metrics by service. It reports evicted ones as unknown."""
+    """A table of traffic metrics by service.
+
+    The table reports the metrics of an evicted service as unknown.
+    """
 
     evictable_up_to: Worth
 
@@ -105,8 +110,8 @@ class MemoryBudget:
         self._figures = figures
         self._worth_of = worth_of
         self._caches = caches
-        # By worth: the size that remained after a search that found too little to
-        # evict.
+        # For each ``Worth``, the size of the traffic metrics after the last eviction
+        # that could not free enough. The next try waits until they have grown.
         self._stuck_bytes: dict[Worth, int] = {}
         # True if the process has begun to use its reserve.
         self.is_low = False
@@ -162,8 +167,8 @@ class MemoryBudget:
     def _shrink_figures(self, to_bytes: float, up_to: Worth) -> Iterator[None]:
         """Evict traffic metrics with a worth of at most ``up_to``, in steps.
 
-        After a search that found too little to evict, search again only once they have
-        grown.
+        If a pass finds too little to evict, the next pass runs only after the traffic
+        metrics have grown.
         """
         size_bytes = self.figures_bytes
         stuck_bytes = min(size_bytes, self._stuck_bytes.pop(up_to, 0))

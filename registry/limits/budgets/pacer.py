@@ -1,22 +1,22 @@
-"""Spreads long work over turns of the event loop, which Raft shares.
+"""Spreads long work over turns (iterations) of the event loop, which Raft shares.
 
 A replica has one pacer, and all long work shares its budget of `TURN_S` in each turn.
-Each kind of work has a lane. A job checks the budget between its steps, and waits in
-its lane once the budget is used up:
+Each kind of work has its own queue, called a lane. A job checks the budget between its
+steps, and waits in its lane once the budget is used up:
 
     turn:  other callbacks | budget begins | waiting jobs | others, while time is left
 
 1. Waiting jobs go first in each turn, so new jobs cannot starve them.
 2. The lane that was served longest ago goes first. With n busy lanes, each is served
-   at least every n turns, however many jobs wait in the others. So no crowd of readers
-   holds up a duty of the leader.
-3. Jobs of one lane take turns, too.
-4. A short job never waits: the first `GRACE_S` of a loop are free. A lane with waiting
-   jobs has no grace, so a crowd of long jobs cannot add theirs up.
+   at least every n turns, however many jobs wait in the others. So many readers cannot
+   hold up the leader's background work.
+3. Within a lane, the jobs are served round-robin.
+4. A short job never waits: a job's first `GRACE_S` need no budget. A lane with waiting
+   jobs gives no such grace, so the grace times of many long jobs cannot add up.
 
-A turn exceeds the budget by the step that ends it, and by the grace of the jobs that
-begin in it. The budget is elapsed time, so other callbacks may use it up, too. It may
-begin a second time in the turn in which the last waiting job ends.
+A turn can exceed the budget by one step of a job, plus the grace times of the jobs that
+begin in that turn. The budget is measured in elapsed time, so other callbacks can also
+use it up. In the turn in which the last waiting job ends, a second budget may begin.
 """
 
 import asyncio
@@ -29,7 +29,8 @@ TURN_S = 0.002
 GRACE_S = 0.0005
 # The number of items per step, for items that take only microseconds.
 SLICE = 100
-# The most jobs of one lane to wake in a turn. Waking a thousand would fill the turn.
+# The maximum number of jobs of one lane to wake per iteration of the event loop. Waking
+# a thousand would itself take too long.
 MAX_WOKEN = 32
 
 
@@ -69,7 +70,8 @@ class Pacer:
         if not queues:
             self.until_s = 0.0
             return
-        # The loop keeps this order, so the jobs run between the two callbacks.
+        # The loop runs callbacks in this order, so the woken jobs run between
+        # ``_begin_turn`` and ``_end_turn``.
         loop = asyncio.get_running_loop()
         loop.call_soon(self._begin_turn)
         for waiting in queues:
@@ -79,7 +81,7 @@ class Pacer:
 
 
 class Lane:
-    """The queue for one kind of job. No method suspends while the budget lasts."""
+    """The queue for one kind of job. Its methods wait only if the budget is spent."""
 
     def __init__(self, pacer: Pacer, name: str) -> None:
         self._pacer = pacer
@@ -88,7 +90,7 @@ class Lane:
         self.waiting: OrderedDict[asyncio.Event, None] = OrderedDict()
 
     async def pause(self) -> None:
-        """Wait for a turn that has time left. ``GRACE_S`` does not apply."""
+        """Wait until the pacer's budget has time left. ``GRACE_S`` does not apply."""
         if self.has_time():
             return
         woken = asyncio.Event()
@@ -123,7 +125,10 @@ class Lane:
         return self.paced(iter(lambda: list(islice(left, size)), []))
 
     def grace(self) -> Callable[[], bool]:
-        """Return a ``has_time`` for the first steps of a job that cannot await."""
+        """Return a function that is True for the next ``GRACE_S``.
+
+        It replaces ``has_time`` in the first steps of a job that cannot await.
+        """
         now_s = self._pacer.now_s
         until_s = now_s() + GRACE_S
         return lambda: now_s() < until_s

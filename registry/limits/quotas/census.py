@@ -1,9 +1,10 @@
 """Finds out, from a sample of names, which services or prefixes fill a limit. No I/O.
 
-A leak either fills one name, or generates names such as ``job-17``. So the names are
-split into *families*. A family is a single name, or all names under a prefix that are
-too light to stand out. Names whose next part has a digit, or is a folder, form separate
-families, so that a leak of ``config/3f2a`` includes neither ``config/billing`` nor
+A leak either adds many things under one name, or generates names such as ``job-17``. So
+the names are grouped into *families*. A family is either a single name, or all names
+under a prefix that are each too small to stand out. Names are also kept apart by the
+shape of the part after the prefix: whether it has a digit, and whether it is a folder.
+So the family of a leak like ``config/3f2a`` includes neither ``config/billing`` nor
 ``config/ec2/key``.
 """
 
@@ -14,8 +15,8 @@ from dataclasses import dataclass
 
 from registry.state.keys.store import common_prefix
 
-# The names under a prefix form one family if no next part has this share of their
-# weight.
+# The names under a prefix form one family if no single next part accounts for this
+# share of their total weight.
 STANDS_OUT = 0.1
 # A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12
@@ -45,9 +46,9 @@ class Census:
         for name, weight in names:
             weights[name] += weight
         self._single: dict[str, Family] = {}
-        # By prefix, and by the shape of the next part.
+        # The families of several names, by their prefix and the shape of the next part.
         self._groups: dict[tuple[str, _Shape], Family] = {}
-        # The prefixes that are heavy enough to be split off from their group.
+        # The prefixes that have enough weight to stand out, and so belong to no group.
         self._apart: set[str] = set()
         self._split(
             "", 0, [(parts_of(name), weight) for name, weight in weights.items()]

@@ -1,20 +1,24 @@
 """Tracks what each user has taken from a limit's reserve at this replica. No I/O.
 
-Much of it is soon freed again, as in a rollout, and often we do not know which user
-freed it. So the limit's current usage decides what fraction of the charges still
-counts. Recent charges are forgiven first, so that instances that replace others do not
-inherit the charge of an earlier leak.
+A charge is an amount that a user has added beyond the limit. Much of that is soon freed
+again, as in a rollout, and often we do not know which user freed it. So all charges are
+scaled down to match how far the usage currently exceeds the limit. Recent charges
+(those since the last ``settle``) are forgiven first, so that instances that replace
+others do not inherit the charge of an earlier leak.
 """
 
 from collections import Counter
 
-# Beyond this many users, the smallest settled charges are dropped, and new users are
-# not charged.
+# The maximum number of users whose charges are tracked. Beyond it, the smallest settled
+# charges are dropped, and new users are not charged.
 MAX_USERS = 1_000
 
 
 class Charges:
-    """The charges by user. ``excess`` always means usage minus the limit's maximum."""
+    """What each user has taken from one limit's reserve.
+
+    In all methods, ``excess`` is the current usage minus the limit.
+    """
 
     def __init__(self) -> None:
         self._settled: dict[str, float] = {}
@@ -24,7 +28,7 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """An upper bound on what this replica has granted and is still in use."""
+        """An upper bound on the reserve granted by this replica and still in use."""
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:

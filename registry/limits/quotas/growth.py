@@ -4,11 +4,12 @@ A family is not a leak just because it is large, or because a rollout has replac
 its entries. So a family's growth is its net gain since a *mark*, capped at the weight
 of its entries that were written since then.
 
-A mark is a sample of the limit's content. A replica takes one whenever the usage rises
-into one of the upper levels, and compares with the mark two levels below the current
-level. If it has not seen that level, as after a restart, it compares with the first
-level that it has seen. The entries' ages cannot replace a mark: after a rollout, a
-healthy service is newer than the leak.
+A mark is a sample of the entries that count towards the limit. The usage is divided
+into levels of 5 % of the limit. A replica takes a mark whenever the usage rises into
+one of the upper levels. It compares the current entries with the mark from two levels
+lower. If it has no mark for that level, as after a restart, it uses its lowest mark.
+The entries' ages alone would not do: after a rollout, the entries of a healthy service
+are newer than those of the leak.
 """
 
 import math
@@ -21,19 +22,21 @@ from registry.limits.quotas.census import Census, parts_of
 from registry.limits.quotas.shared_limits import SAMPLE_SIZE, Measure, Sample, Thing
 from registry.ports import Clock
 
-# A level is 5 % of the limit. The reserve belongs to the top level, so that light
-# users' use of the reserve never hides a leak's growth.
+# The usage is divided into TOP_LEVEL levels, each 5 % of the limit. Usage beyond the
+# limit stays in the top level, so that light users who fill the reserve never hide a
+# leak's growth. Growth is measured over the last LEVELS_BACK levels.
 TOP_LEVEL = 20
 LEVELS_BACK = 2
-# No marks are taken below this level. They would matter only for a leak that passes
-# several levels between two checks.
+# No marks (samples) are taken below this level. They would matter only for a leak that
+# passes several levels between two checks.
 LOWEST_MARKED = 10
-# While the level is steady, its mark is renewed at this interval. A shorter dip, as in
-# a rollout that stops all instances first, changes no mark.
+# While the usage stays at one level, the mark of that level is renewed at this
+# interval. If the usage dips for a shorter time, as in a rollout that stops all
+# instances first, no mark changes.
 STEADY_S = 600.0
-# In a census, new names weigh NEW_FACTOR times as much, so that a small leak stands
-# out. At least the newest LEAST_NAMES are boosted; with fewer, each name would stand
-# out by itself.
+# When names are grouped into families, new names weigh NEW_FACTOR times as much, so
+# that a small leak stands out. At least the newest LEAST_NAMES names get this factor.
+# With fewer, each name would stand out as a family of its own.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
@@ -49,11 +52,11 @@ NOTHING = Grown(Thing("", ""))
 
 
 class Families:
-    """The growth of each family between two samples.
+    """The growth of each family of names between two samples.
 
-    Shares are relative to a total growth of at least ``least_growth``, so that a small
-    gain does not look like a leak. ``seen_share`` is the real growth divided by that
-    total.
+    Each family's share is its gain divided by the total growth. That total counts as at
+    least ``least_growth``, so that a small gain does not look like a leak.
+    ``seen_share`` is the real total growth divided by the total that was used.
     """
 
     def __init__(self, before: Sample, now: Sample, least_growth: float) -> None:
@@ -75,10 +78,11 @@ class Families:
         for family, weight in has.items():
             gained = min(written[family], weight - had[family])
             if (root := roots.get(family)) and family.name.startswith(root.name):
-                # `shop-green` may have replaced `shop-blue`.
+                # Count at most the net gain of all names with the same first part,
+                # because `shop-green` may have replaced `shop-blue`.
                 gained = min(gained, root_has[root] - root_had[root])
-            # If a family replaces its entries, two samples of it differ by sampling
-            # noise.
+            # If a family only replaces its entries, two samples of it still differ by
+            # sampling noise. Ignore a gain of that size.
             is_chance = gained <= 2 * math.sqrt(written[family] * used / SAMPLE_SIZE)
             share = 0.0 if is_chance else gained / growth
             self._grown[family] = Grown(family, share, weight / used)
@@ -87,7 +91,7 @@ class Families:
         self.largest = max(found, key=attrgetter("of_use"))
 
     def of(self, thing: Thing) -> Grown:
-        """Return the family that something has or would join."""
+        """Return the growth of the family that ``thing`` belongs to, or would join."""
         return self._grown.get(self._family_of(thing), NOTHING)
 
     def _family_of(self, thing: Thing) -> Thing:
@@ -97,7 +101,7 @@ class Families:
 
 
 class Marks:
-    """The marks of one limit at this replica."""
+    """Keeps earlier samples ("marks") of one limit, to measure growth against."""
 
     def __init__(self, measure: Measure, clock: Clock) -> None:
         self._measure = measure

@@ -7,8 +7,8 @@ removed. The constants were measured on a leader, and rounded up; see "Method" i
 docs/operations/sizing.md.
 
 "The past" means historical records, such as tombstones and histories. They do not count
-towards the quota, as no client can remove them. They may use most of what the state
-leaves free, and ``leases.trimming`` deletes the excess.
+towards the quota, as no client can remove them. They may use most of the quota that the
+state leaves free, and ``leases.trimming`` deletes the records beyond that.
 """
 
 from registry.state.catalog import past
@@ -124,11 +124,11 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 
 
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
-    """Return the memory left for historical records by a state of ``used_bytes``.
+    """Return the memory for historical records, if the state takes ``used_bytes``.
 
-    A tenth stays free, because records that are replaced all the time fragment the
-    heap. With the whole quota, historical records alone could make a replica report
-    ``memory_low``.
+    A tenth of the unused quota stays free, because records that are replaced all the
+    time fragment the heap. If they could use all of it, historical records alone could
+    make a replica report ``memory_low``.
 
     >>> [room_for_past_bytes(240, used) for used in (0, 140, 240)]
     [216, 90, 20]

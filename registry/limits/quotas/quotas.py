@@ -1,14 +1,17 @@
 """Applies ``budgets.fair_share`` to the replicated state, before a command is proposed.
 
-The catalog does not store the writer of a registration or a key. So once a limit is
-reached, the weight of a write is the sum of two shares:
+The catalog does not store who wrote a registration or a key, so it cannot say how much
+each user holds. Instead, once a limit is reached, each write gets a weight, and the
+heaviest writes are refused first. The weight is the sum of two shares:
 
-1. The share of its family of names in the latest growth (`growth.py`).
-2. Its user's share of the reserve (`charges.py`), which stops unrelated names.
+1. The share that names like the written name have in the latest growth (`growth.py`).
+2. The share of the reserve that the write's user has taken (`charges.py`). This stops a
+   user that writes many unrelated names.
 
-The state machine enforces the limits on counts. If it refuses a light user's command,
-the proposer repeats it with ``uses_reserve``. Only proposers enforce the limit on
-memory, so every replica can apply any log entry and load any snapshot.
+The state machine enforces the limits on counts. If it refuses the command of a light
+user, the proposing replica repeats the command with ``uses_reserve``. The limit on
+memory is enforced only by the proposing replica, so every replica can apply any log
+entry and load any snapshot.
 """
 
 import math
@@ -29,21 +32,23 @@ from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
-# The heaviest write weighs at least this much. If no family stands out, the first user
-# to touch the reserve would otherwise be the heaviest.
+# A write's weight is compared with that of the heaviest write, which counts as at least
+# this much. Otherwise, if no family of names stands out, the first user of the reserve
+# would be the heaviest, and be refused.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
 _ORDER = (
     ". What has grown the most is refused first, and then the clients that have taken"
     " the most from the reserve"
 )
-# Below this share of a limit, the commands in flight cannot fill the rest.
+# While the usage is below this share of a limit, the commands in flight cannot fill the
+# rest of it. So frequent writes can skip the quota check.
 TIGHT_SHARE = 0.7
-# Estimates what a command adds to the state: a fixed size, plus a factor on its logged
-# bytes.
+# The estimated memory that a command adds to the state is RECORD_BYTES, plus
+# PER_LOGGED_BYTE for each byte that the command takes in the log.
 RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
-# Up to this share of the reserve, any user may write something that replaces an entry
-# or existed before.
+# Until this share of the reserve is used, any user may replace an entry, or write again
+# an entry that existed before.
 RETURNS_SHARE = 0.75
 # The state can be far beyond the limit through no fault of this replica: it predates
 # the limit, or the limit was lowered. The replica may then still grant its share of a
@@ -56,7 +61,7 @@ _FREQUENT_WRITE_LIMITS = (
 
 
 class _Quota:
-    """One limit, what fills it, and the charges on its reserve."""
+    """The state of one limit: what fills it, and who has used its reserve."""
 
     def __init__(self, measure: Measure, clock: Clock) -> None:
         self.measure = measure
@@ -100,7 +105,8 @@ class _Quota:
         families = self.families()
         top = families.top
         if self._is_refusing and families.seen_share > 0:
-            # After a restart, a leak is refused before it has grown much.
+            # After a restart, a leak is refused before this replica has seen much
+            # growth. So use its share of the growth that was really seen.
             top = top._replace(of_growth=top.of_growth / families.seen_share)
         return top if top.of_growth >= LEAK_SHARE else families.largest
 
@@ -130,18 +136,22 @@ class Quotas:
         self._pending_bytes = 0
 
     def add_source(self, source: Callable[[], Iterable[LimitUse]]) -> None:
-        """Let ``uses`` include limits of this replica, such as its connections."""
+        """Add a function that reports more limits for ``uses``, such as connections."""
         self._sources.append(source)
 
     def follow_growth(self) -> None:
-        """Call this every few seconds, to know later what has filled a limit."""
+        """Sample the limits if due. Call this every few seconds.
+
+        The samples later show what has filled a limit.
+        """
         for quota in self._quotas.values():
             quota.marks.follow()
 
     def uses(self) -> list[LimitUse]:
         """Return how full each limit is.
 
-        Not every client may see the fillers' names.
+        The result names what fills the limits, and not every client may see those
+        names.
         """
         found = []
         for limit, quota in self._quotas.items():
@@ -200,14 +210,14 @@ class Quotas:
     def may_use_reserve(
         self, limit: Limit, user: str, thing: Thing, amount: int = 1
     ) -> bool:
-        """True if a command that the state machine has refused may be repeated."""
+        """True if a command refused at a limit may be retried in the reserve."""
         quota = self._quotas[limit]
         return quota.admits(user, thing, amount, quota.measure.used())
 
     def advice(self, limit: Limit, thing: Thing) -> str:
         """Return the advice to append to a refusal.
 
-        It names only ``thing``'s family.
+        The advice names only the family that ``thing`` belongs to.
         """
         family, of_growth, of_use = self._quotas[limit].families().of(thing)
         if max(of_growth, of_use) < 0.01:

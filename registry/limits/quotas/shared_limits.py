@@ -17,9 +17,11 @@ from registry.state.keys.records import Pair, Session, Terms
 from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import FillerKind
 
-# A sample of this size estimates a share to within about 2 %, in a few milliseconds.
+# The number of entries sampled to find what fills a limit. That estimates a share to
+# within about 2 %, and takes a few milliseconds.
 SAMPLE_SIZE = 2_000
-# Smaller, because estimating the size of a large policy is slow.
+# The sample of policies is smaller, because estimating the size of a large policy is
+# slow.
 POLICIES_SAMPLE_SIZE = 100
 
 
