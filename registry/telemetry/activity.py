@@ -1,9 +1,10 @@
 """What this replica did in the last minutes, for small graphs without a Prometheus.
 
-Every few seconds a sample is taken: the difference between the counters of the metrics
-now and at the sample before. Samples end at fixed intervals on the monotonic clock. A
-sample that ends late is left empty, as the replica was paused. So is the next one: the
-requests that waited during the pause would look like a peak.
+Every few seconds a sample is taken: it holds how much the metrics' counters have grown
+since the previous sample. Samples are due at fixed intervals on the monotonic clock. A
+sample that is taken late is left empty, as the replica was paused. The next sample is
+also left empty, because the requests that waited during the pause would look like a
+peak.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from registry.telemetry.metrics import Metrics
 
 EVERY_S = 5
 MAX_SAMPLES = 15 * 60 // EVERY_S
-# A sample that ends more than this late is left empty.
+# A sample that is taken more than this long after it was due is left empty.
 LATE_S = 1.0
 
 

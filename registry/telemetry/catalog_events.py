@@ -3,10 +3,10 @@
     applied -> waiting -> written -> safe on disk -> Shipped    if the log is shipped
                        -> written                               otherwise
 
-Every replica gets the same events, and the leader writes them. If the log is shipped,
-the catalog keeps them until they are safe in the leader's spool, so a new leader begins
-with those that its predecessor may have lost. An event that is written twice has the
-same ``event_id`` and ends up as one row.
+Every replica gets the same events, and only the leader writes them. If the log is
+shipped, the catalog keeps each event until it is on disk in the leader's spool. So a
+new leader can begin with the events that its predecessor may have lost. An event that
+is written twice has the same ``event_id`` and ends up as one row.
 """
 
 import asyncio
@@ -43,8 +43,8 @@ _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}
 
 SHIP_EACH_S = 1.0
 MAX_WAITING = 100_000
-# After this many lines, wait until the spool has stored them. Its queue holds several
-# times as many.
+# After writing this many lines, wait until the spool has stored them on disk. The
+# spool's queue holds several times as many lines, so it cannot overflow.
 MAX_UNSAFE = 2_000
 
 MakeSafe = Callable[[], Awaitable[bool]]
@@ -104,11 +104,11 @@ class CatalogEventLogger(Listener):
         self._write = write
         self._leads = False
         self._waiting: deque[CatalogEvent] = deque()
-        # Dropped events that were not reported yet.
+        # The number of dropped events that no log line has reported yet.
         self._lost = 0
         self._has_waiting = asyncio.Event()
         self._has_written = asyncio.Event()
-        # Everything up to this position is written.
+        # All events up to this log position have been written.
         self._written_upto = 0
         machine.listen(self)
         machine.log_registrations(is_on=False)
@@ -166,7 +166,8 @@ class CatalogEventLogger(Listener):
                 self._written_upto = position if is_whole else position - 1
                 self._has_written.set()
                 if unsafe >= MAX_UNSAFE and self._make_safe is not None:
-                    await self._make_safe()  # Or the spool's queue would overflow.
+                    # Otherwise the spool's queue would overflow.
+                    await self._make_safe()
                     unsafe = 0
                 if waiting:
                     await self._context.pacer.lane("catalog events").pause()

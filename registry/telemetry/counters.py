@@ -187,7 +187,7 @@ class Counters:
         _add(self._eviction_holds)
 
     def observe_opinion(self, result: str) -> None:
-        """Count one second opinion, given or received."""
+        """Count one probe that was repeated by, or for, another replica."""
         _add(self._opinions, result)
 
     def observe_revivals(self, count: int) -> None:
@@ -239,7 +239,7 @@ def _observe(
 
 
 RECENT_S = 300.0
-# How many of the newest syncs are remembered.
+# How many of the newest fsyncs are remembered.
 MAX_RECENT = 1_000
 
 
@@ -248,20 +248,20 @@ class SyncTimes:
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        # The end and the duration of each sync.
+        # The end time and the duration of each recent fsync.
         self._recent: deque[tuple[float, float]] = deque(maxlen=MAX_RECENT)
         self.latencies = Latencies()
 
     def observe(self, took_s: float) -> None:
-        """Count one sync."""
+        """Count one fsync."""
         self.latencies.observe(took_s)
         self._recent.append((self._now_s(), took_s))
 
     def p99_s(self) -> float | None:
-        """Return the 99th percentile of the last minutes; None without any sync.
+        """Return the 99th percentile of recent fsyncs, or None if there were none.
 
-        With fewer than a hundred syncs, it returns the second longest: a single slow
-        sync, as on a busy machine at the start, says nothing about the disk.
+        With fewer than a hundred fsyncs, it returns the second longest. A single slow
+        fsync, as on a busy machine at startup, says nothing about the disk.
         """
         since_s = self._now_s() - RECENT_S
         took = sorted(took_s for at_s, took_s in self._recent if at_s >= since_s)

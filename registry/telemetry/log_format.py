@@ -95,9 +95,10 @@ class LineRenderer:
     def known(
         self, level: str, message: object, at_ms: int, fields: dict[str, object]
     ) -> dict[str, object]:
-        """Return a line with fields that need no check.
+        """Like ``line``, but for trusted fields, which are not checked.
 
-        They are small, have plain types, and have other names than the common fields.
+        The fields must be small, have plain types, and have other names than the common
+        fields.
         """
         head: dict[str, object] = {
             "timestamp": timestamp(at_ms),

@@ -18,7 +18,8 @@ MAX_LINES = 10_000
 MAX_BYTES = 8 * 1024 * 1024
 _BATCH_LINES = 256
 BURST_LINES = 8
-# How soon the report of a loss is retried, as the next line may come only after hours.
+# How soon to retry writing the line that reports lost lines. Without a timer, the retry
+# would wait for the next log line, which may take hours.
 _TRY_AGAIN_S = 10.0
 
 Write = Callable[[bytes], None]
@@ -42,10 +43,10 @@ class LineWriter:
         name: str = "log-lines",
         gather_s: float = 0.0,
     ) -> None:
-        """``write`` may block and raise. ``dropped`` returns the line for a loss.
+        """``write`` may block and raise. ``dropped`` renders the report of a loss.
 
-        After a burst of lines, the thread lets the next ones gather for ``gather_s``:
-        waking it costs as much CPU as writing ten lines.
+        After a burst of lines, the thread waits ``gather_s`` for more lines to collect,
+        because waking the thread costs as much CPU as writing ten lines.
         """
         self._write = write
         self._dropped_line = dropped
@@ -108,7 +109,8 @@ class LineWriter:
     def _add(self, data: bytes) -> None:
         self._queue.append(data)
         self._bytes += len(data)
-        if len(self._queue) == 1:  # Otherwise the thread is busy.
+        # With more lines in the queue, the thread is already awake.
+        if len(self._queue) == 1:
             self._changed.notify_all()
 
     def _run(self) -> None:
@@ -132,14 +134,15 @@ class LineWriter:
                     line, self._dropped = self._loss(self._dropped), 0
                     self._add(line)
                 self._changed.notify_all()
-            # A full batch means that more lines wait already.
+            # Do not wait after a full batch, which means that more lines are already
+            # queued.
             if self._gather_s and BURST_LINES <= count < _BATCH_LINES:
                 time.sleep(self._gather_s)
 
     def _try_to_write(self, batch: bytes) -> bool:
         """Write lines, after a report of those that the stream refused before."""
         if self._refused:
-            # The stream may have taken half a line.
+            # Begin with a line break, as the stream may have accepted half a line.
             batch = b"\n" + self._loss(self._refused) + batch
         try:
             self._write(batch)
@@ -155,7 +158,7 @@ def writing_to(stream: TextIO) -> Write:
     """Return a function that writes to the stream's descriptor, if it has one.
 
     This bypasses the stream's buffer. A blocked thread would hold the buffer's lock,
-    which aborts the interpreter at its end.
+    and Python aborts if it cannot take that lock at exit.
     """
     try:
         descriptor = stream.fileno()

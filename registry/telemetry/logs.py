@@ -34,7 +34,8 @@ _LEVELS = {
     "error": logging.ERROR,
 }
 _QUIET_LIBRARIES = ("aiohttp.access", "asyncio")
-# The pause between two writes to stdout under load. A `kill -9` loses the lines in it.
+# The pause between two writes to stdout under load. A `kill -9` loses the lines that
+# were logged during the pause.
 GATHER_S = 0.01
 
 _writers: list[LineWriter] = []
@@ -73,7 +74,8 @@ def configure(
         if isinstance(handler, LibraryHandler):
             root.removeHandler(handler)
     library_handler = LibraryHandler(sink)
-    # The root's level does not count for a library's logger that has its own.
+    # Set the level on the handler too: the root logger's level does not apply to a
+    # library's logger that has its own level.
     library_handler.setLevel(threshold)
     root.addHandler(library_handler)
     root.setLevel(threshold)
@@ -93,7 +95,7 @@ def write_known(
 ) -> None:
     """Write a line about an event at ``at_ms``, much faster than a logger.
 
-    The fields need no check: they are small and have plain types.
+    The fields are not checked, so they must be small and have plain types.
     """
     for sink in _sinks:
         sink.write_known(level, message, at_ms, fields)
@@ -110,12 +112,12 @@ def dropped_line(lines: int) -> str:
 
 
 def lost_lines() -> int:
-    """Return how many lines stdout did not take since the start."""
+    """Return how many lines could not be written to stdout since startup."""
     return _writers[0].dropped if _writers else 0
 
 
 def is_losing_lines() -> bool:
-    """True while stdout takes no lines, and some are lost."""
+    """True while lines are being lost because stdout does not accept them."""
     return bool(_writers) and _writers[0].is_losing
 
 
@@ -142,8 +144,8 @@ class LineSink:
         self._put = put
         self.threshold = threshold
         self.copy: Callable[[str], None] | None = None
-        # The first part of event ids, random for each process. A random id for each
-        # line would take too long.
+        # The first part of each event id, chosen at random once per process. Generating
+        # a random id for each line would be too slow.
         self._id_prefix = str(uuid4())[:24]
         self._numbers = count(1)
 
@@ -161,7 +163,7 @@ class LineSink:
     def write_known(
         self, level: str, message: str, at_ms: int, fields: dict[str, object]
     ) -> None:
-        """Write a line with fields that need no check; never raises."""
+        """Write a line with trusted fields, without checking them. Never raises."""
         if _LEVELS[level] >= self.threshold:
             with suppress(Exception):
                 line = self._renderer.known(level, message, at_ms, fields)

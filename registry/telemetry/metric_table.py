@@ -16,7 +16,7 @@ HISTOGRAM = "histogram"
 # Kind, help, and the names of the labels, separated by spaces.
 Row = tuple[str, str] | tuple[str, str, str]
 
-# The group that `services_text` writes. Each of its metrics has a label.
+# The group of metrics that `services_text` writes. Each of its metrics has a label.
 SERVICES = "Services"
 
 # Group -> metric -> row.
@@ -494,8 +494,9 @@ def _codes(kind: type[RegistryError]) -> tuple[str, ...]:
     return tuple(dict.fromkeys((kind.code, *below)))
 
 
-# Counters with one label whose values are known. They begin at 0, since Prometheus sees
-# an increase only between two samples: it would miss the first event.
+# The known label values of counters with one label. These series start at 0. Otherwise
+# Prometheus would miss their first event, since it sees an increase only between two
+# samples.
 KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_requests_shed_total": (
         "handshake", "batch", "registration", "lock", "costly",

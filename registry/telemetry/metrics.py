@@ -33,14 +33,17 @@ from registry.telemetry.metric_table import COUNTER, GROUPS, SERVICES, labels_of
 # The classic format, which every version of Prometheus reads.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
-# Peers send something at least once a second.
+# A peer counts as down if it has sent nothing for this long. Peers normally send a
+# message at least once a second.
 PEER_SILENT_S = 5.0
-# The most services in panic whose failovers a scrape examines, as it cannot yield to
-# the event loop.
+# A service in panic mode is not counted in `registry_panic` if a failover takes its
+# calls. A scrape checks that for at most this many services, as it cannot yield to the
+# event loop.
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
-# A family's key is the value of its only label, or a tuple with one for each label.
+# Returns the values of labelled metrics, by metric name and then by label value. If a
+# metric has several labels, that key is a tuple.
 Families = Callable[[], Mapping[str, Mapping[Any, float]]]
 HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
 
@@ -84,7 +87,7 @@ class Metrics(Counters, Collector):
             settle()
 
     def exposition(self) -> bytes:
-        """Return all but ``services_text``, in the Prometheus text format."""
+        """Return all metrics except those of services, in Prometheus' text format."""
         return generate_latest(self._registry)
 
     def collect(self) -> Iterable[Metric]:

@@ -301,7 +301,7 @@ ADVICE = {
     " replica of the former cluster runs",
     "locks_nearly_full": _FEWER_LOCKS,
     "locks_full": _FEWER_LOCKS,
-    # Shared limits, by what fills them.
+    # Shared limits. The advice depends on what fills the limit.
     "limit_nearly_full": _NO_LEAK,
     "limit_full": _NO_LEAK,
     "limit_outgrown": "if all of that is needed, give all replicas more memory:"
@@ -596,7 +596,8 @@ ADVICE = {
     " sync runs. After `--once`, run that again",
     "listed_twice": "let it register under its IP address, so that the copy gives way,"
     " or take it out of the sync",
-    # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
+    # A refused request, by the code of the error. Any other code gets
+    # `CORRECT_THE_REQUEST`.
     "not_offered": "turn that feature off in these programs, or keep Consul for them",
     "tokens_differ": "copy the right tokens file to every replica. If you have just"
     " done that, ask again in some seconds; in Kubernetes, in two minutes",

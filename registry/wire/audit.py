@@ -38,7 +38,8 @@ class AuditCoverage(Struct):
     started_at: Time
     # The number of refusals, of any client, that came too fast to be recorded.
     refusals_left_out: int
-    # Without tokens, a replica does not record the kind ``write``.
+    # False if the replica runs without tokens. It then records no changes of the kind
+    # ``write``.
     has_tokens: bool
     # True if the replica holds older matching records than the list has room for.
     is_cut: bool = False

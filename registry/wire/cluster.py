@@ -22,7 +22,8 @@ Credential = Literal["certificate", "key"]
 SecuredBy = Literal["certificate", "key", ""]
 
 
-# Commands must not import `cluster`, so these two repeat values of `cluster.status`.
+# These two enums repeat values of `cluster.status`, because the command line must not
+# import `cluster`.
 class WaitingCode(StrEnum):
     """The values of ``waiting_code`` that findings depend on."""
 
@@ -76,10 +77,11 @@ class Member(Struct):
 
     `secured_by` is what authenticates the connection, and `ip_address` is where the
     connection leads. `greeted` says whether the member has contacted this replica since
-    its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
-    `same_tokens` says whether another member has this replica's tokens and permissions.
-    `same_tokens`, `version`, `sync_p99_ms` and `degraded` are empty or null while the
-    member is silent, or if it does not send them.
+    this replica started. `sync_p99_ms` is the 99th percentile of the member's fsync
+    times in the last 5 minutes. `same_tokens` says whether another member has this
+    replica's tokens and permissions. `same_tokens`, `version`, `sync_p99_ms` and
+    `degraded` are empty or null while the member is silent, or if it does not send
+    them.
     """
 
     node_id: Essential[str]
@@ -132,7 +134,7 @@ class KeyUsage(Struct, frozen=True, gc=False):
     max_keys: Essential[int]
     size_bytes: Essential[int]
     max_size_bytes: Essential[int]
-    # Ended sessions count until their lock-delay is over.
+    # The number of sessions. An ended session counts until its lock-delay is over.
     sessions: Essential[int]
     max_sessions: Essential[int]
     # Sessions without a TTL or a check.
@@ -140,7 +142,7 @@ class KeyUsage(Struct, frozen=True, gc=False):
 
 
 class LockUsage(Struct, frozen=True, gc=False):
-    """The numbers of locks, including elections. Delayed ones count for the limit."""
+    """The numbers of locks and elections. Delayed locks count towards the limit."""
 
     held: Essential[int]
     delayed: int
@@ -158,7 +160,7 @@ class ExpiringToken(Struct, frozen=True, gc=False):
 
 
 class TokenUsage(Struct, frozen=True):
-    """The cluster's tokens, and what this replica's tokens file lacks for them.
+    """A summary of the cluster's tokens, and whether the tokens file supports them.
 
     Only administrators get `first_expiring`. `needs_review` is true after a restore.
     """
@@ -195,7 +197,7 @@ class CpuLimit(Struct):
 
 
 class LastBackup(Struct, frozen=True, gc=False):
-    """The cluster's latest backup. `overdue` means that regular ones have stopped."""
+    """The cluster's latest backup. `overdue` is true if regular backups stopped."""
 
     at: Time
     age_ms: int
@@ -274,9 +276,10 @@ class Cluster(Struct):
 class Activity(Struct):
     """Samples of the last minutes, oldest first. ``at`` is the end of the newest.
 
-    Requests are per second: all, those with a 4xx, and those with a 5xx. Null means
-    that the replica was paused. The percentiles leave out streams and blocking queries,
-    and are also null if there was no request.
+    `requests` is the number of requests per second. `refused` is the rate of those with
+    a 4xx status, and `errors` of those with a 5xx. Null means that the replica was
+    paused. The percentiles leave out streams and blocking queries, and are also null if
+    there was no request.
     """
 
     node_id: str
@@ -337,14 +340,17 @@ class Roster(Struct):
 
 
 class RosterAfterAdding(Roster):
-    """The members after a change. ``trouble`` says why the new one cannot join now."""
+    """The members after a change.
+
+    ``trouble`` says why the added replica cannot join now.
+    """
 
     trouble: str | UnsetType = UNSET
     trouble_code: str | UnsetType = UNSET
 
 
 class Upgrade(Struct):
-    """The state of a rolling upgrade. Null stands for a member without contact.
+    """The state of a rolling upgrade. An unreachable member's schema is null.
 
     ``agreed`` is false in a new cluster that has not reached all members yet.
     ``read_replicas`` has the schema that each connected read replica understands.

@@ -15,7 +15,7 @@ from registry.wire.states import ServiceHealth
 from registry.wire.syncs import SyncState
 from registry.wire.times import Time
 
-# The longest question that `GET /why` takes.
+# The maximum length of the query of `GET /why`.
 MAX_QUERY_CHARS = 512
 # `GET /why` names at most this many services at one address or host.
 MAX_NAMES = 50
@@ -143,11 +143,11 @@ class Gone(Struct):
 
 
 class Found(Registered, kw_only=True):
-    """An instance that the question is about.
+    """An instance that matches the query.
 
-    `service_ids` is there if it has several registrations, the oldest first.
-    `client_ids` has the ids that their clients know, where those differ.
-    `app_protocol` says how Envoy calls it.
+    `service_ids` is present if the instance has several registrations, the oldest
+    first. `client_ids` has the ids that their clients know, where those differ.
+    `app_protocol` says how Envoy calls the instance.
     """
 
     probes: list[Probe] | UnsetType = UNSET
@@ -157,7 +157,7 @@ class Found(Registered, kw_only=True):
 
 
 class Counts(Struct):
-    """The number of instances that the question is about."""
+    """The number of instances that match the query."""
 
     instances: int
     healthy: int
@@ -208,7 +208,10 @@ class IgnoredCheck(Struct, frozen=True, gc=False):
 
 
 class ReusedAddress(Struct, frozen=True, gc=False):
-    """An instance of `name` that may be dead, with `newer` answering its checks."""
+    """An instance of `name` that may be dead.
+
+    The service `newer` now has its address, and may be what answers its checks.
+    """
 
     address: str
     name: str
@@ -227,8 +230,8 @@ class Refusals(Struct):
 class RefusedToken(Struct):
     """A token that was valid once, and some addresses that still send it.
 
-    `name` is empty if it left the tokens file before this replica started. `clients`
-    is empty unless you may discover every service.
+    `name` is empty if the token was removed from the tokens file before this replica
+    started. `clients` is empty unless you may discover every service.
     """
 
     name: str

@@ -121,7 +121,8 @@ class Reading(Struct, gc=False):
         for field in table:
             name = field.name
             value = sent.get(name)
-            # Comparing is slow, and only empty values can be ``unset``.
+            # Compare with ``unset`` only if the value is empty: that comparison is
+            # slow, and only empty values can match.
             if value or (value is not None and value not in field.unset):
                 check = field.kind.check
                 parsed[name] = check(value, path + name if path else name, self)
@@ -136,8 +137,9 @@ def reordered[Row: Field[Any]](
 ) -> tuple[Row, ...]:
     """Return a table that begins with these rows, or the rows with these names.
 
-    Clients can depend on both orders: generated code follows the order in the OpenAPI
-    document, and an error names the first wrong field in the order of the checks.
+    A request can need two orders of its rows, and clients can depend on both. Generated
+    code follows the order in the OpenAPI document, and an error names the first wrong
+    field in the order of the checks.
     """
     by_name = {field.name: field for field in table}
     rows = [by_name.pop(row) if isinstance(row, str) else row for row in first]
@@ -145,7 +147,7 @@ def reordered[Row: Field[Any]](
 
 
 def other_words(table: Table) -> dict[str, str]:
-    """Return the name of a field for each of the table's ``other_words``."""
+    """Map each of the table's ``other_words`` to the name of its field."""
     return {word: field.name for field in table for word in field.other_words}
 
 
@@ -198,7 +200,10 @@ def _lengths(min_length: int, max_length: int) -> Schema:
 
 
 def tested(rule: str, schema: Schema, is_right: Callable[[Any], object]) -> Kind[Any]:
-    """Return the kind of the values that pass a test; ``rule`` describes the test."""
+    """Return a kind that accepts the values that pass ``is_right``.
+
+    ``rule`` describes the test for the error message.
+    """
 
     def check(value: object, field: str, _: object) -> object:
         if not is_right(value):
@@ -277,7 +282,10 @@ def integer(low: int, high: int) -> Kind[int]:
 
 
 def whole(low: int, high: int) -> Kind[int]:
-    """Like ``integer``, with the single error message of queries and policies."""
+    """Like ``integer``, but with one error message for all mistakes.
+
+    Queries and policies use this message.
+    """
     return integer(low, high).saying(f"must be a whole number from {low} to {high}")
 
 
@@ -330,7 +338,10 @@ def invalid(field: str, rule: str) -> InvalidField:
 
 
 def refuse_remote(text: str, field: str, rule: str) -> None:
-    """Raise InvalidField if a write breaks its ``rule`` by naming something remote."""
+    """Raise InvalidField if a write names a service or id of another datacenter.
+
+    The error message begins with ``rule``.
+    """
     if (datacenter := datacenter_of(text)) and ANY_ID.fullmatch(text):
         raise invalid(field, f"{rule}. With @ it {only_its_link(datacenter)}")
 

@@ -33,7 +33,7 @@ class HostWritten(Struct):
 
 
 class Drain(Struct, kw_only=True):
-    """An operator's order, or a maintenance, that keeps an instance off the list."""
+    """A drain or a maintenance that keeps an instance off the list."""
 
     service_id: str | UnsetType = UNSET
     reason: str
@@ -82,7 +82,10 @@ class Shown(Struct, kw_only=True):
 
 
 class Instance(Shown, kw_only=True):
-    """An instance. Cause, since and drain are there if the request has a `status`."""
+    """An instance.
+
+    `cause`, `since` and `drain` are present only if the request has a `status`.
+    """
 
     cause: str | UnsetType = UNSET
     cause_kind: CauseKind | UnsetType = UNSET
@@ -105,7 +108,10 @@ class OtherInstance(Instance, kw_only=True):
 
 
 class RoutedInstance(OtherInstance, kw_only=True):
-    """An address. `others` has more instances there that a route or tag may select."""
+    """The instance at an address.
+
+    `others` has further instances at that address, which a route or tag may select.
+    """
 
     service_name: str
     index: int
@@ -155,7 +161,8 @@ class Registered(Explained, kw_only=True):
     `instances_at_address` if its service has several instances at that address.
     """
 
-    # No version sends these two, but clients were generated with them.
+    # No version sends these two fields, but they stay because generated clients have
+    # them.
     breaker_cause: str | UnsetType = UNSET
     drain: Drain | UnsetType = UNSET
 
@@ -173,8 +180,8 @@ class ServiceCounts(Struct):
     """The number of a service's instances, including those of `failed_over_to`.
 
     `barred` counts registrations that are blocked from a name, because another token's
-    service had that name first. `barred_by` is the service that this name means in
-    another letter case, or without its port.
+    service had that name first. `barred_by` is the other service that this name also
+    refers to, if letter case or a port suffix is ignored.
     """
 
     service_name: Essential[str]

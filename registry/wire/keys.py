@@ -31,7 +31,10 @@ class KeyName(Struct):
 
 
 class Keys(Struct):
-    """A page of folders and keys. `whole` is false if the token may hide some."""
+    """A page of folders and keys.
+
+    `whole` is false if there may be keys here that the client may not read.
+    """
 
     folders: list[KeyFolder]
     keys: list[KeyName]
@@ -42,8 +45,8 @@ class Keys(Struct):
 class KeySession(Struct):
     """A session. `owner` is the name of the token that has created it.
 
-    `owner` is `another client` unless the reader's token has that name, or may discover
-    it, or may write the session's keys.
+    `owner` is `another client` unless the reader's token has that name, may discover a
+    service of that name, or may write the session's keys.
 
     The session holds `key_count` keys. `keys` has the first ten readable ones.
     """

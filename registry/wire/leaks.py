@@ -27,11 +27,12 @@ class Examples(Struct):
 
 
 class PurgePreview(Struct):
-    """A purge with this `index` would remove the `selected` things.
+    """What a purge with this `index` would remove: the `selected` entries.
 
-    Those `in_use` match, too, but are selected only with `force`. `unnumbered` are the
-    selected ones without a number after the prefix. `services` are those that lose
-    something, and `called` those of them that have had a caller lately.
+    The entries in `in_use` also match, but are selected only with `force`. `unnumbered`
+    has the selected entries without a number after the prefix. `services` has the
+    services that would lose an entry, and `called` has those of these services that
+    have had a caller lately.
     """
 
     index: Essential[int]
@@ -43,7 +44,7 @@ class PurgePreview(Struct):
 
 
 class Purged(Struct):
-    """One round of a purge. If `more` is true, repeat the request."""
+    """The result of one purge request. If `more` is true, repeat the request."""
 
     removed: Essential[int]
     more: Essential[bool]

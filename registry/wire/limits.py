@@ -11,19 +11,21 @@ FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
 ]  # fmt: skip
-# A filler with a smaller share is no sign of a leak.
+# A name must account for at least this share of a limit's growth, or use, to suggest a
+# leak.
 LEAK_SHARE = 0.25
 
 
 class LimitUse(Struct, frozen=True, gc=False):
     """How full one limit is. `used` can exceed `maximum` by the reserve.
 
-    From 80 % on, `filler` is what fills it: a name, or a prefix that ends with `*`. For
-    sessions it is their `Name`, or else their node. It is never a token's name.
-    `filler_share` is its estimated share of `used`. For the replicated state, the
-    filler is the name that dominates the latest growth, or else the name that uses the
-    most. `growth_share` is its share of that growth. For a limit of one replica, the
-    filler is the name that uses the most, and `growth_share` is null.
+    Once 80 % of the limit is used, `filler` says what fills it: a name, or a prefix
+    that ends with `*`. For sessions, `filler` is their `Name`, or else their node. It
+    is never a token's name. `filler_share` is its estimated share of `used`. For the
+    replicated state, the filler is the name that dominates the latest growth, or else
+    the name that uses the most. `growth_share` is its share of that growth. For a limit
+    of one replica, the filler is the name that uses the most, and `growth_share` is
+    null.
     """
 
     limit: Essential[str]

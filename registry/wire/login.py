@@ -4,7 +4,8 @@ from msgspec import Struct
 
 from registry.wire.reading import Essential
 
-# With its header's name, a token of this length fits into a line of 8 KiB.
+# The maximum length of a token. Together with its header's name, such a token fits into
+# a header line of 8 KiB.
 MAX_TOKEN_CHARS = 8_000
 
 

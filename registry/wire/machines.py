@@ -43,7 +43,7 @@ class MachineSummary(Struct):
 
 
 class ListedMachine(MachineSummary):
-    """A machine in the list. `usage` is there with `hosts=true`."""
+    """A machine in the list. `usage` is present if the request has `hosts=true`."""
 
     usage: Usage | UnsetType = UNSET
 

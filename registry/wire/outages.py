@@ -23,11 +23,11 @@ _, EUREKA_NOTE, DNS_NOTE = NOTES
 
 
 class DownService(Struct):
-    """A service that is down. `cause` is that of the instance at `address`.
+    """A service that is down. `cause` is what happened to the instance at `address`.
 
     `problem` is more detailed than `reason`. It can also say that the service keeps
     crashing, that its calls fail, or that its policy leads to no instance. In those
-    cases it may list an instance.
+    cases the service may still list an instance.
     """
 
     service_name: Essential[str]
@@ -82,7 +82,7 @@ class OutageList(Struct):
 
 
 class Called(Struct, omit_defaults=True):
-    """A service that another one looks up. `dismissed` is the same as for a caller."""
+    """A service that another service looks up. For `dismissed`, see `Caller`."""
 
     service_name: Essential[str]
     state: Essential[ServiceState]
@@ -94,10 +94,11 @@ class Called(Struct, omit_defaults=True):
 
 
 class ServiceCallers(Struct):
-    """A service's callers, and what it calls. `has_more`: a limit was reached.
+    """A service's callers, and the services that it calls.
 
-    `policy_failover` is the service to which its policy now sends its ordinary calls.
-    `notes` are for people, and mention Eureka and DNS only where callers use them.
+    `has_more` is true if the list is incomplete because of a limit. `policy_failover`
+    is the service to which its policy now sends its ordinary calls. `notes` are for
+    people, and mention Eureka and DNS only where callers use them.
     """
 
     service_name: str
@@ -139,8 +140,8 @@ class Edges(Struct):
 class Dismissed(Struct):
     """A service whose problems were dismissed. `health` is its state afterwards.
 
-    If it had no leader, it holds no more elections until an instance leads again. A
-    service that lists instances may still have other problems.
+    If the service had no leader, it is no longer expected to have one, until an
+    instance leads again. A service that lists instances may still have other problems.
     """
 
     service_name: str

@@ -24,8 +24,8 @@ class OwnPolicy(Struct):
     """A `policy` without its defaults, and its `etag` for `If-Match`.
 
     If its last route is the split of a release, `release` has the released version.
-    `applied` has the route without a match that `registry apply` has last accepted, as
-    a policy. It is absent if none is recorded.
+    `applied` is the default route (the one without a `match`) that `registry apply`
+    last accepted, in the form of a policy. It is absent if no such route is recorded.
     """
 
     service_name: Essential[str]
@@ -47,7 +47,7 @@ class OwnPolicies(Struct):
 
 
 class AppliedRoute(Struct):
-    """`applied` is the recorded route, as a policy."""
+    """`applied` is the route that `registry apply` recorded, in a policy's form."""
 
     applied: Essential[dict[str, Any]]
 
@@ -57,10 +57,10 @@ class ChangeOfPolicy(Struct):
 
     `by` is the name of a token or an address, or empty if it is not known. It is
     `another client` unless the reader may discover that name, or set the policy.
-    `is_automatic` means that the leader has adapted the split of a release. An undo
-    `restores` the policy of another position. The oldest item is the state before the
-    other changes. If that state is the defaults, its `position` may be 0, and `at`
-    null.
+    `is_automatic` means that the leader has adapted the split of a release. For an
+    undo, `restores` is the position of the policy that was restored. The oldest item in
+    the list is the state before the other changes. If that state is the defaults, its
+    `position` may be 0, and `at` null.
     """
 
     position: Essential[int]
@@ -98,8 +98,9 @@ class VersionShare(Struct):
 class RoutePreview(Struct):
     """Where the calls of one route go, for callers without a zone or a filter.
 
-    If the route finds no instance, its calls go to the service `failover`, or it
-    `fails`. The `versions` are those of this service, in any datacenter.
+    If the route finds no instance, either its calls go to the service named in
+    `failover`, or `fails` is true. The `versions` are those of this service, in any
+    datacenter.
     """
 
     match: Essential[dict[str, str]]

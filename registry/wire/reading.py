@@ -17,10 +17,12 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 from msgspec import Meta, ValidationError, inspect
 
-# A `type` alias would hide the annotation from `_shape_of`.
+# Use a TypeVar for ``Essential``: a `type` alias would hide its annotation from
+# `_shape_of`.
 T = TypeVar("T")
 
-# A field that every version sends, and whose empty value would mislead the reader.
+# Marks a field that every version sends, and whose empty value would mislead the
+# reader. A response without this field is unreadable.
 Essential = Annotated[T, Meta(extra={"if_missing": msgspec.NODEFAULT})]
 
 _JSON_TYPES: dict[type[inspect.Type], type] = {
@@ -38,8 +40,8 @@ _JSON_TYPES: dict[type[inspect.Type], type] = {
     inspect.DataclassType: dict,
 }
 _shape_of = cache(inspect.type_info)
-# The results of ``_choices``. Shapes are not hashable, and ``_shape_of`` keeps them
-# alive, so their ids are the keys.
+# Caches the results of ``_choices``. Shapes are not hashable, so the key is a shape's
+# ``id``. That is safe because ``_shape_of`` keeps the shapes alive.
 _choices_by_id: dict[int, dict[type, inspect.Type]] = {}
 # msgspec crashes if several threads use a new type at the same time.
 _LOCK = threading.Lock()

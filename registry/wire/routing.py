@@ -137,11 +137,12 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     forwarded: int = 0
     # Reports about picks that have been reported before.
     duplicates: int = 0
-    # For reports with counts: after how long a call is overdue, by service.
+    # Maps each service to the time after which a call to it counts as overdue. Sent
+    # only for reports with counts.
     overdue_ms: dict[str, int] | UnsetType = UNSET
-    # Sent by a busy replica: how long the client may delay reporting quick successes,
-    # by service. It applies until a stream with `X-Registry-Defers` gets any event of
-    # that service, or ends.
+    # Maps each service to how long the client may delay reporting its fast, successful
+    # calls. Only a busy replica sends this. The permission ends when the client's
+    # stream with `X-Registry-Defers` gets any event of that service, or ends.
     defer_ms: dict[str, int] | UnsetType = UNSET
 
     def __add__(self, other: ReportAnswer) -> ReportAnswer:

@@ -10,7 +10,7 @@ from registry.wire.openid import Provider
 from registry.wire.reading import Essential
 
 VERSION = 1
-# A token is not sent in its last seconds, as it could expire on the way.
+# A token is not sent if it expires within this time, as it could expire on the way.
 MARGIN_S = 2.0
 
 

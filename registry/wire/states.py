@@ -14,7 +14,7 @@ from registry.wire.traffic import Traffic
 
 # The most services that `GET /states` lists.
 MAX_STATES = 5_000
-# The most callers that a response names, in addition to their count.
+# The maximum number of callers that a response names. It also gives their total count.
 MAX_NAMED_CALLERS = 10
 
 
@@ -50,9 +50,10 @@ class ProblemCode(StrEnum):
 class Caller(Struct, omit_defaults=True):
     """A client that has looked a service up.
 
-    `named_by` is `itself`, `token`, `service` (the only other service at its address)
-    or `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed` means that
-    the service or the caller is a dismissed service, and the lookups have stopped.
+    `named_by` says where the caller's name comes from: `itself`, `token`, `service`
+    (the only other service at its address) or `address`. `ways` has `read`, `watch`,
+    `pick` or `dns`. `dismissed` means that the service or the caller is a dismissed
+    service, and the lookups have stopped.
     """
 
     name: Essential[str]
@@ -66,10 +67,11 @@ class Caller(Struct, omit_defaults=True):
 
 
 class ServiceProblem(Struct):
-    """One thing that is wrong. `cause` is that of the instance at `address`.
+    """One problem of a service.
 
-    Both may be empty. `since` is null if it is not known. If calls fail, `detail`
-    names their commonest result.
+    `cause` is why the instance at `address` has its status. Both fields may be empty.
+    `since` is null if it is not known. If calls fail, `detail` names their commonest
+    result.
     """
 
     code: Essential[ProblemCode]
@@ -125,15 +127,16 @@ class LikelyCause(Struct):
 class ServiceHealth(Struct, omit_defaults=True):
     """The state of a service. If it is down, the first of its `problems` says why.
 
-    `summary` has the counts in words. `callers` are the first ten of a service with
-    problems; if its calls fail, those with the most errors. `runbook_url` is the
-    `runbook` if that is a link by http or https. `notes` name what is ignored, and the
-    policy's failover service while that service takes the calls. `failed_over_to` is
-    the datacenter whose instances it lists; `listed` counts none of these. `retired` is
-    the number of `listed` instances that do not count for `expected`, as their version
-    is rolled back or retired. `slow` does not change `health`. A call is overdue after
-    `overdue_ms`, if that is known. About `overdue_calls` such calls still wait, while
-    none succeeds.
+    `summary` has the counts in words. If the service has problems, `callers` has its
+    first ten callers. If its calls fail, these are the callers with the most errors.
+    `runbook_url` is the `runbook` if that is a link by http or https. `notes` name what
+    is ignored. They also name the policy's failover service while that service takes
+    the calls. `failed_over_to` is the datacenter whose instances the service lists;
+    `listed` does not count those instances. `retired` is the number of `listed`
+    instances that do not count for `expected`, as their version is rolled back or
+    retired. `slow` does not change `health`. A call is overdue after `overdue_ms`, if
+    that is known. `overdue_calls` is the approximate number of overdue calls that are
+    still waiting, while no call succeeds.
     """
 
     service_name: Essential[str]
@@ -193,7 +196,7 @@ class HealthCounts(Struct):
 
 
 class Together(Struct):
-    """The largest group of services that went down within a minute, and still are."""
+    """The largest group of services that are down, and went down within a minute."""
 
     count: Essential[int]
     since: Essential[Time]
@@ -203,14 +206,16 @@ class Together(Struct):
 class HealthList(Struct):
     """The services that have a problem, or list none of their instances.
 
-    The worst come first, and among equals those with callers, then the newest. Unless
-    `left_out` counts some, every other service with an instance is healthy.
-    `slow` has the first of the `slow_count` services that are slow, healthy or not.
+    The worst come first. Among equally bad services, those with callers come first, and
+    then the newest. If `left_out` is 0, every other service with an instance is
+    healthy. `slow_count` is the number of slow services, healthy or not, and `slow` has
+    the first of them.
     """
 
     services: list[ServiceHealth]
     left_out: int
-    # It has the fields of ``HealthCounts``, and the states that a newer replica adds.
+    # The number of services in each state: the fields of ``HealthCounts``, plus any
+    # states that a newer replica adds.
     counts: Essential[dict[str, int]]
     together: Together | None
     slow: list[ServiceHealth] = []
@@ -244,7 +249,10 @@ class HealthList(Struct):
 
 
 class Expectation(Struct):
-    """How many instances an operator expects. 0 allows none, and null means removed."""
+    """How many instances an operator expects.
+
+    0 means that the service may be empty. Null means that the expectation was removed.
+    """
 
     service_name: Essential[str]
     instances: int | None

@@ -47,15 +47,15 @@ class Sync(Struct):
     order: int | UnsetType = UNSET
 
 
-# The digest of a link's copy covers all these fields. So after a field is added, a link
-# rewrites every copy that has it.
+# The digest of a link's copy covers all these fields. So if you add a field, links will
+# rewrite every copy that has the new field.
 class ExportedInstance(Struct):
     """An instance. `registration` is like the body of `POST /register`, without checks.
 
     `trouble` says why the instance is not listed, and is empty if it is listed.
-    `annotations` hold what the clients of Consul and Eureka get back. With the tag
-    `leader`, `elected` says whether an election has added that tag. `held_back` means
-    that its version is rolled back or retired.
+    `annotations` hold what the clients of Consul and Eureka get back. If the instance
+    has the tag `leader`, `elected` says whether an election has added that tag.
+    `held_back` means that its version is rolled back or retired.
     """
 
     service_id: Essential[str]
@@ -63,7 +63,7 @@ class ExportedInstance(Struct):
     status: Essential[Status]
     trouble: Essential[str]
     annotations: Essential[dict[str, str]]
-    # Replicas of 0.4.0 send neither.
+    # Replicas of 0.4.0 send neither of these two fields.
     elected: bool | UnsetType = UNSET
     held_back: bool | UnsetType = UNSET
 
@@ -82,7 +82,8 @@ class Export(Struct):
 
     `first` means that the whole list starts over. `rewound` means that the cluster has
     lost changes that the cursor had seen. Once a page is `complete`, the reader has
-    everything. `denied` has the patterns of which the token may discover nothing.
+    everything. `denied` has the requested patterns that match no service which the
+    token may discover.
     """
 
     cluster_id: Essential[str]
@@ -105,11 +106,11 @@ class Syncs(Struct):
 class SyncTerm(Struct):
     """The term in which this process writes, or 0 if another one holds the sync.
 
-    `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
-    list of copies, it leaves out services that the client may not register. `problems`
-    then says so. Without `keeps_machines`, the replica ignores the `machine` of a copy.
-    `names_checksum` changes with its reserved names; it is null while the cluster
-    cannot reserve names.
+    `checksum` is the sum, over the sync's copies, of the CRC-32 of `SERVICE_ID DIGEST`.
+    Like the list of copies, it leaves out services that the client may not register.
+    `problems` then says so. If `keeps_machines` is false, the replica ignores the
+    `machine` of a copy. `names_checksum` changes with the sync's reserved names; it is
+    null while the cluster cannot reserve names.
     """
 
     term: Essential[int]
@@ -150,8 +151,8 @@ class SyncRemoved(Struct):
 class Copy(Struct, frozen=True, gc=False):
     """A registration that a sync keeps.
 
-    If a link's copy has the tag `leader`, that field has its `registration`, `status`
-    and `annotations`.
+    If a link's copy has the tag `leader`, the field `leader` holds the copy's
+    `registration`, `status` and `annotations`.
     """
 
     service_id: Essential[str]
@@ -160,7 +161,8 @@ class Copy(Struct, frozen=True, gc=False):
     port: Essential[int]
     origin: Essential[str]
     digest: Essential[str]
-    # Replicas of 0.3.0 send neither field, and empty values would be misread as real.
+    # Replicas of 0.3.0 send neither of these two fields. They then stay UNSET, because
+    # empty values would be mistaken for real ones.
     trouble: Annotated[str | UnsetType, if_missing(UNSET)]
     machine: Annotated[tuple[str, ...] | UnsetType, if_missing(UNSET)]
     waiting: bool

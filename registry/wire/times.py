@@ -12,6 +12,7 @@ def time_of(at_ms: int) -> Time:
     return _time_of_second(at_ms // 1000)
 
 
-@lru_cache(maxsize=8192)  # Lists have two times for each instance.
+# Cached, because a list of instances has two times for each instance.
+@lru_cache(maxsize=8192)
 def _time_of_second(at_s: int) -> Time:
     return datetime.fromtimestamp(at_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

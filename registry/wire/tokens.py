@@ -1,6 +1,6 @@
 """The responses about tokens. None of them holds a digest.
 
-The bodies have the fields of a ``TokenEntry``, and those that
+The request bodies have the fields of a ``TokenEntry``, and those that
 `registry/protocols/native/messages/tokens.py` adds.
 """
 
@@ -46,7 +46,7 @@ class Token(Struct, kw_only=True, omit_defaults=True):
     created_by: str = ""
     expires_at: Time | None = None
     expired: bool = False
-    # When a rotation has replaced this secret.
+    # The time at which a rotation replaced this secret.
     replaced_at: Time | None = None
     last_used_at: Time | None = None
     # The members whose files have this entry. Empty if all responding members have it.
@@ -84,7 +84,8 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.
     removed: int
-    # After a removal: some other entries of the cluster that still admit its accounts.
+    # After a removal: the names of some other cluster tokens that still admit the
+    # removed accounts.
     also_admitted_as: list[str] = []
     # The new secret. No later response includes it.
     secret: str | None = None

@@ -13,7 +13,7 @@ from registry.wire.times import Time
 MAX_INSTANCES = 5_000
 # The range for a canary's share of the calls.
 MIN_PCT, MAX_PCT = 0.1, 99.9
-# One crash keeps a canary unstable for at most this time.
+# After one crash, a canary's verdict stays `unstable` for at most this long.
 MAX_CRASH_WAIT_S = 180
 
 # The protocols whose clients do not follow policies.
@@ -55,7 +55,8 @@ class VersionVerdict(StrEnum):
     GOOD = auto()
     WORSE = auto()
     TOO_FEW_CALLS = auto()
-    # Half of its calls fail, but the others are not proved to be better.
+    # Half of the version's calls fail, but the other versions are not proved to be
+    # better.
     FAILING = auto()
     # No other version gets calls.
     ALONE = auto()
@@ -70,14 +71,15 @@ class VersionTraffic(Struct):
 
     `share_pct` is its real share of the calls that match no route's condition.
     `traffic` covers the last minute. `calls`, `errors` and `p95_ms` are the basis of
-    the verdict, and cover the last `period_seconds`: since its release began, or about
-    ten minutes. `given_up` and `client_errors` (4xx) are further parts of the `calls`.
-    `compared` names what the verdict rests on, and `not_compared` says what it lacks.
-    `has_only_matched_calls` means that its share is 0, but a route with a `match` leads
-    to it. `remote` counts those of its `instances` that are in the datacenter to which
-    its calls fail over. They never count as `listed`. `cut_off` counts open and
-    half-open breakers, and `on_trial` only half-open ones. `unhealthy` counts failing
-    instances. All three are 0 without a canary.
+    the verdict. They cover the last `period_seconds`, which is the time since the
+    version's release began, or about ten minutes. `calls` also includes the calls
+    counted in `given_up` and `client_errors` (4xx). `compared` names what the verdict
+    rests on, and `not_compared` says what it lacks. `has_only_matched_calls` means that
+    its share is 0, but a route with a `match` leads to it. `remote` counts those of its
+    `instances` that are in the datacenter to which its calls fail over. They never
+    count as `listed`. `cut_off` counts open and half-open breakers, and `on_trial` only
+    half-open ones. `unhealthy` counts failing instances. All three are 0 without a
+    canary.
     """
 
     version: Essential[str]
@@ -119,7 +121,10 @@ class Canary(Struct):
 
     @property
     def step(self) -> tuple[object, ...]:
-        """Identifies the step. It stays the same if the leader adapts the split."""
+        """A value that identifies the release's current step.
+
+        It stays the same if the leader adapts the split.
+        """
         return self.version, self.phase, self.pct, self.since
 
 
@@ -139,10 +144,11 @@ class ServiceTraffic(Struct):
     """The calls of a service, by version and by instance, of the whole cluster.
 
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
-    a change of the canary. `callers_without_policies` has the first of those callers
-    that the token may discover. `unlisted` counts the instances that are off the lists,
-    for each unlisted version. `spared_for` names the service, tags or routes for which
-    other instances of those versions stay listed.
+    a change of the canary. `callers_without_policies` has the first few callers that
+    ignore policies, among those that the token may discover. `unlisted` maps each
+    unlisted version to the number of its instances that are off the lists. If other
+    instances of those versions stay listed, `spared_for` names the service, tags or
+    routes that need them.
     """
 
     service_name: Essential[str]
@@ -186,7 +192,8 @@ class TrafficSummary(Struct):
 class TrafficList(Struct):
     """The services with calls or a running canary that the token may discover.
 
-    Those with a canary or with errors are the last to be `left_out`.
+    `left_out` counts the services that did not fit. Services with a canary or with
+    errors are left out last.
     """
 
     services: list[TrafficSummary]
@@ -206,7 +213,7 @@ class ChartMark(Struct):
 
 
 class VersionSeries(Struct):
-    """One value for each step; null if it is not known, or there was no call.
+    """A version's values for each step of a chart. Null means unknown, or no call.
 
     `listed` is the number of listed instances at the end of the step.
     """
@@ -237,8 +244,8 @@ class TrafficHistory(Struct):
 class TotalHistory(Struct):
     """The calls of the last hour, of all services that the token may discover.
 
-    The steps are those of a service's history. A value is null if it is not known; a
-    ratio also if there was no call.
+    The steps are those of a service's history. A value is null if it is not known. A
+    ratio is also null if there was no call.
     """
 
     since: Time

@@ -1,6 +1,7 @@
-"""Decides whether a message may mention older versions or finalizing.
+"""Decides whether a message may mention older versions or finalizing an upgrade.
 
-It may only if the cluster has an older replica, or waits for `upgrade finalize`.
+A message may do so only if the cluster has an older replica, or waits for `upgrade
+finalize`.
 """
 
 from registry.errors import MembersUnknown, NotReplicated, UpgradePending
@@ -16,7 +17,7 @@ def is_before_0_5(understood: int | None) -> bool:
 
 
 def feature_is_off(written: int, advice_to_finalize: str) -> NotReplicated:
-    """Return the error for a feature that the written schema lacks."""
+    """Return the error for a feature that the cluster's current schema lacks."""
     if written > NONE_YET:
         return UpgradePending(advice_to_finalize)
     return MembersUnknown(

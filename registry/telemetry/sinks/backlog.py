@@ -12,7 +12,8 @@ from itertools import islice
 
 from registry.telemetry.sinks.spool import Mark, Spool, batch
 
-# Syncs are rare, because the spool shares its disk with the Raft log.
+# The minimum time between two fsyncs. They are rare, because the spool shares its disk
+# with the Raft log.
 SYNC_EACH_S = 1.0
 MAX_IN_MEMORY = 10_000
 MAX_BYTES_IN_MEMORY = 8 * 1024 * 1024
@@ -67,7 +68,8 @@ class Backlog:
     def sync(self) -> bool:
         """Sync all lines to disk; return False if some are only in memory."""
         self._synced_s = self._now_s()
-        # Check this before the sync, as lines moved to disk meanwhile may miss it.
+        # Check this before the fsync, which may not cover lines that are moved to disk
+        # meanwhile.
         is_on_disk = not self._kept
         try:
             self._spool.sync()
@@ -90,8 +92,8 @@ class Backlog:
         """Move the lines in memory to the disk, which works again."""
         with self._lock:
             while self._kept:
-                # A few at a time, because the spool makes room for all before it
-                # writes.
+                # Move only a few lines at a time, because the spool first drops old
+                # lines to make room for all of them, even if the write then fails.
                 lines = list(islice(self._kept, MOVED_AT_ONCE))
                 try:
                     self._spool.append(lines)

@@ -32,8 +32,9 @@ service LogService {{
 }}
 """
 
-# The model for password logins. Such users have no roles in projects that were set up
-# before 0.7.0, and scripts may generate this file again.
+# The model for password logins. It requires no roles, because such users have none in
+# projects that were set up before 0.7.0, and those projects' scripts may generate this
+# file again.
 _MODEL_WITHOUT_ROLES = f"""\
 @path: '/odata/v4/logs'
 @requires: 'authenticated-user'

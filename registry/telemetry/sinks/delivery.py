@@ -8,11 +8,12 @@ The response to a batch decides what follows:
     TooLarge      send half of it, at once
     Rejected      one entry is at fault: send halves until it is alone
 
-An entry that is refused alone is only at fault if the sink accepts others. So the
-entries after it are tried first. They are sent again later, which does no harm. Once
-another one was accepted and the entry is refused again, it goes to the dead letters. So
-no entry is lost if the table lacks a column, or if the database behind the server is
-down. With a server error (HTTP 500), this must happen several times.
+If a single entry is refused, the sink itself may be at fault. So the entries after it
+are tried first. (They are sent again later, which does no harm.) Only if the sink
+accepts another entry, and then refuses the first one again, does that entry go to the
+dead letters. After a server error (HTTP 500), this test must fail several times. So no
+entry is lost just because the table lacks a column, or the database behind the server
+is down.
 """
 
 from collections.abc import Callable
@@ -44,7 +45,7 @@ DEAD_LETTERS_FILE = "dead.jsonl"
 class DeadLetters:
     """Entries that the sink refused permanently, as JSON lines with the reason.
 
-    A full file replaces the one before it, so the size is bounded.
+    A full file is rotated, and only one older file is kept, so the size is bounded.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -70,13 +71,13 @@ MAX_BYTES = 256 * 1024
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 5.0
-# The pause after an error that an operator must solve.
+# The pause before a retry, after an error that only an operator can fix.
 PAUSE_FOR_OPERATOR_S = 30.0
 
 # A failure is logged only once it has lasted this long. Shorter ones are only counted.
 LOGGED_AFTER_S = 3.0
-# An entry with a server error is given up after this many refusals in a row, if others
-# were accepted in between.
+# An entry that causes a server error is given up after this many refusals in a row,
+# provided that other entries were accepted in between.
 REFUSALS_BY_FAULT = 5
 
 log = structlog.get_logger()
@@ -110,13 +111,13 @@ class Delivery:
         self._random = random
         self._max_entries = FIRST_ENTRIES
         self._backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S, self._random)
-        # While bisecting: the refused entry is among this many first entries. Otherwise
-        # 0.
+        # While bisecting a refused batch, the faulty entry is among the first
+        # ``_suspects`` entries of the backlog. Otherwise 0.
         self._suspects = 0
-        # The sink accepted something since the last refusal.
+        # True if the sink has accepted an entry since the last refusal.
         self._accepts_others = False
-        # Failed sends of single entries since the last success. While this is 0, no
-        # other entry is tried.
+        # The number of failed sends of single entries since the last success. While
+        # this is 0, the entries after a refused entry are not tried.
         self._tried = 0
         # How often the first entry was refused although others were accepted.
         self._blamed = 0
@@ -140,7 +141,8 @@ class Delivery:
 
     def step(self) -> Next:
         """Send one batch, if there are lines. Errors of the sink are handled here."""
-        # At least two, because a refused entry is compared with another one.
+        # Read at least two lines, so that another entry can be tried if the first is
+        # refused.
         lines = self._backlog.read(max(2, self._max_entries), MAX_BYTES)
         entries = [read(line) for line in lines]
         self.oldest = entries[0].timestamp if entries else ""
@@ -238,8 +240,8 @@ class Delivery:
         is_long = self._wall_s() - self.failing_since_s >= LOGGED_AFTER_S
         is_new = not self._is_logged or (self.is_login_refused and not was_refused)
         if is_new and (is_long or needs_operator):
-            # This log line is shipped too, so a lone refused entry gets a second entry
-            # to be compared with.
+            # This log line is also shipped. So if the refused entry is the only one,
+            # there is now a second entry to test the sink with.
             log.warning("Log sink takes nothing", reason=self.last_error)
             self._is_logged = True
         pause_s = self._backoff.next_s()

@@ -7,10 +7,11 @@ hdbcli is SAP's own driver. These rules keep each entry in the table exactly onc
   mebibyte.
 - After any error that is not about the data, the connection is closed and the whole
   batch is sent again. The UPSERT overwrites what was stored.
-- A connection has one cursor, which is never closed before it. While a cursor is closed
-  or freed, the driver waits for the server's response and holds the interpreter's lock,
-  so a server that hangs would stop the replica. (It releases the lock in all other
-  calls. The tests' emulator runs in the same process, and hangs if that changes.)
+- A connection has one cursor, and the cursor is never closed before the connection.
+  While a cursor is closed or freed, the driver waits for the server's response and
+  holds the GIL, so a server that hangs would stop the replica. (The driver releases the
+  GIL in all other calls. The tests' emulator runs in the same process, and hangs if
+  that changes.)
 - The driver trusts the server: some invalid responses crash the process. So the
   server's certificate is always checked, except where plaintext is allowed.
 - A connection belongs to one thread. Its ``repr`` contains the password, so it is never
@@ -84,7 +85,7 @@ def place_of(target: Destination) -> Place:
 def create_table(table: str) -> str:
     """Return the statement that creates the table, with a partition for each month.
 
-    A table that is partitioned by a column must have it in its key. The time of an
+    The partitioning column (the time) must be part of the primary key. The time of an
     entry never changes, so an entry that is written again still replaces itself.
 
     HANA knows ``DYNAMIC INTERVAL`` only in the form with two parentheses (SQL
@@ -109,7 +110,8 @@ CONNECT_TIMEOUT_MS = 3_000
 ANSWER_TIMEOUT_MS = 10_000
 
 # Errors that an operator must solve. Source: SAP HANA SQL Reference, SQL Error Codes.
-# HANA reports all of these as code 10 unless detailed_error_on_connect is on.
+# HANA reports all of these login errors as code 10 unless detailed_error_on_connect is
+# on.
 _LOGIN_REFUSED = {
     10: "wrong user or password, or the account is locked",
     20: "the account is outside its validity period",
@@ -129,7 +131,8 @@ _CLOSED = (
     " address is not in its allowlist, or if the instance is stopped. Otherwise,"
     " perhaps only one side uses TLS"
 )
-# Texts of the driver, and what they mean. HANA_TLS_CA_FILE sets the trusted authority.
+# Parts of the driver's error messages, each with a plain explanation. The trusted
+# authority is the one in HANA_TLS_CA_FILE.
 _MEANINGS = (
     ("Connection refused", "nothing listens there"),
     ("Cannot resolve host name", "unknown host name"),

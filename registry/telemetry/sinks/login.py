@@ -1,13 +1,13 @@
 """Keeps a replica from repeating a login that SAP HANA has refused.
 
 SAP HANA locks an account after a few failed logins (six, by default) for a day, and
-three replicas that try again every half minute get there within a minute. So a replica
-tries a login once. After a refusal it waits, also across restarts, until the user, the
-password or the address change, or until `registry hana check` has logged in from its
-machine, as after an account was unlocked.
+three replicas that try again every half minute reach that count within a minute. So a
+replica tries a login once. After a refusal it waits, also across restarts, until the
+user, the password or the address change, or until `registry hana check` has logged in
+from its machine, as after an account was unlocked.
 
-A token server locks no account for a day, and its refusal may be a passing fault. So an
-OAuth client is also tried again after a long pause.
+An OAuth token server does not lock accounts for a day, and its refusal may be
+temporary. So an OAuth login is also tried again after a long pause.
 """
 
 import hashlib
@@ -26,7 +26,8 @@ WAITS = (
     "this replica does not try this login again until the login or the address"
     " changes, or until `registry hana check` succeeds on this machine"
 )
-# Shorter than the 15 minutes after which waiting lines raise an alert.
+# The pause before a refused OAuth login is tried again. It is shorter than the 15
+# minutes after which undelivered lines raise an alert.
 OAUTH_PAUSE_S = 600.0
 PAUSES = (
     f"this replica tries again in {OAUTH_PAUSE_S / 60:g} minutes, or when the service"

@@ -22,11 +22,13 @@ from registry.support.outbound.bounded_body import read_bounded
 from registry.support.outbound.resolver import SystemResolver
 from registry.telemetry.sinks.sink import Destination, LoginRefused, Unavailable
 
-# Shorter than the deadline of the write that waits for the token.
+# The timeout for fetching a token. It is shorter than the deadline of the write that
+# waits for the token.
 DEADLINE_S = 5.0
 MAX_RESPONSE_BYTES = 64 * 1024
 # A token is renewed after half its lifetime, but after this time at the latest. XSUAA's
-# tokens last 12 hours, and nearly all of that then remains for an outage.
+# tokens last 12 hours, so nearly all of that time remains to bridge an outage of the
+# token server.
 MAX_AGE_S = 900.0
 # The pause between failed renewals, while the old token is valid.
 RETRY_S = 30.0
@@ -127,8 +129,8 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # This status does not refuse the login. A router also sends it while the server
-        # is down.
+        # This status does not mean that the login is wrong. A router also sends it
+        # while the token server is down.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"
             f" a tokenurl ({said})",
@@ -137,7 +139,8 @@ class AccessTokens:
 
 
 def _load_identity(context: ssl.SSLContext, identity: str) -> None:
-    # Python loads a private key only from a file. No other user can read this one.
+    # Python can load a private key only from a file. No other user can read this
+    # temporary file.
     with NamedTemporaryFile() as file:
         file.write(identity.encode())
         file.flush()

@@ -4,14 +4,15 @@
     POST <root>/ingest      if the service has this action: all entries in one statement
     POST <root>/$batch      otherwise: one PUT per entry, all or none
 
-PUT replaces an entry that is there, so sending it again is harmless. A repeated POST
-would look like an error. If a batch failed, its individual responses mean nothing: any
-status of 300 or more says that nothing was stored. Services differ in the format of a
-batch, and in the method that creates entries: a refused batch is also tried in the
-other ways.
+PUT replaces an existing entry, so sending an entry again is harmless. Creating entries
+by POST would make a repeat look like an error. If a batch failed, its individual
+responses mean nothing: any status of 300 or more says that nothing was stored. Services
+differ in the batch format and the HTTP method that they accept, so a refused batch is
+tried again with the other format and method.
 
-A server in front of the service may require a token against forged requests (CSRF). It
-comes with a session cookie. If the server refuses the token, a new one is fetched.
+A server in front of the service may require a token against forged requests (CSRF).
+That token comes with a session cookie. If the server refuses the token, a new one is
+fetched.
 
 The login is a password (Basic), or an OAuth token. If the service refuses a token, the
 request is sent once more with a new one, which may also have new scopes.
@@ -47,7 +48,8 @@ from registry.telemetry.sinks.sink import (
 
 DEADLINE_S = 10.0
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
-# Long enough for a whole access token, as a truncated token could not be redacted.
+# How much of an error's body is read for the message. It is enough for a whole access
+# token, as a truncated token could not be redacted.
 _READ_ERROR_BYTES = 64 * 1024
 _CSRF = "x-csrf-token"
 # OData prefers PATCH, and PUT is optional. But CAP creates an entry only by PUT, unless
@@ -121,7 +123,8 @@ class ODataSink:
         try:
             self._run(self._send(entries))
         except Rejected:
-            # The service may have been deployed again, with other columns.
+            # The service may have been deployed again, with other columns. If so, try
+            # once more.
             if known in (None, self._run(self._known_model())):
                 raise
             self._run(self._send(entries))

@@ -14,7 +14,7 @@ from registry.telemetry.sinks.entry import FIELDS, LogEntry, cut
 ACTION = "ingest"
 # Fields that the entity set must have.
 NEEDED = ("event_id", "timestamp", "level", "service", "message")
-# Fields that its key may consist of, as they never change.
+# The only fields that the entity set's key may consist of, as they never change.
 KEYS = ("event_id", "timestamp")
 
 
@@ -23,11 +23,13 @@ class Model:
     """What the service's metadata says about log entries."""
 
     entity_set: str
-    # The fields that have a column, with its width in UTF-16 units, or 0 if unlimited.
+    # Maps each field that has a column to the column's width in UTF-16 units, or to 0
+    # if it is unlimited.
     columns: Mapping[str, int]
     # Fields of the key and their types.
     key: Mapping[str, str]
-    # Parameter of the action ``ingest`` for the entries; empty if there is no action.
+    # The name of the parameter in which the action ``ingest`` takes the entries. Empty
+    # if there is no such action.
     parameter: str = ""
 
     @property

@@ -23,7 +23,8 @@ from registry.telemetry.sinks.delivery import MAX_PAUSE_S, DeadLetters, Delivery
 from registry.telemetry.sinks.sink import Sink
 from registry.telemetry.sinks.spool import Spool
 
-# The pause between two writes to the spool. A `kill -9` loses the lines in between.
+# The pause between two writes to the spool. A `kill -9` loses the lines that were
+# logged during the pause.
 GATHER_S = 0.02
 FEW_LINES = 100
 # `/health` reports a failing sink only after this long.
@@ -35,8 +36,8 @@ log = structlog.get_logger()
 class Shipper:
     """Ships log lines through a spool on disk to one sink, in two threads.
 
-    Lines may arrive before ``start``. The directory is only used after it, because then
-    this process has locked it.
+    Lines may arrive before ``start``. The directory is not used before ``start``,
+    because only then has this process locked the directory.
     """
 
     def __init__(
@@ -138,7 +139,8 @@ class Shipper:
             try:
                 pause_s, is_idle = self._delivery.step()
             except Exception as error:
-                # A defect must neither end the shipping nor fill the log.
+                # Pause for long, so that a bug neither ends the shipping nor floods the
+                # log.
                 log.exception("Log shipper failed")
                 self._delivery.note_defect(error)
                 pause_s, is_idle = 10 * MAX_PAUSE_S, False

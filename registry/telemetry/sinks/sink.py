@@ -79,7 +79,8 @@ class Destination:
         for secret in (self.password, *secrets):
             if len(secret) >= MIN_SECRET_CHARS:
                 text = text.replace(secret, "<hidden>")
-        # Cut last, because half a password would not be found.
+        # Truncate only after redacting, because half a password would not be
+        # recognized.
         return " ".join(text.split())[:MAX_REASON_CHARS]
 
 

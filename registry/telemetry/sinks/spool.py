@@ -77,10 +77,11 @@ class Spool:
         self._is_dirty = False
         self._sizes = _sizes_in(directory)
         self._sent = self._read_sent()
-        # Numbers up to ``_sent`` are never used again, even if all segments are gone.
+        # The highest segment number so far. Numbers up to that of ``_sent`` are never
+        # used again, even if all segments are gone.
         self._last = max(self._sent.segment, *self._sizes, 0)
-        # Undelivered records that are lost: there was no room, or the disk damaged
-        # them.
+        # The number of undelivered records that were lost, because there was no room or
+        # the disk damaged them.
         self.dropped = 0
         # Remove delivered segments whose removal a power cut has undone.
         for segment in [old for old in self._sizes if old < self._sent.segment]:
