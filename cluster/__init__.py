@@ -1,3 +1,4 @@
-"""A replicated log of opaque bytes: Raft, made durable and safe. Knows nothing of
-services.
+"""A durable log of opaque bytes, replicated with Raft.
+
+This package is independent of the registry: it has no notion of services.
 """

@@ -1,13 +1,15 @@
 """Group commit: the commands that arrive while one entry is in flight make up the next.
 
 One batch is in flight at a time. It has a number, and it is proposed again, whole,
-until its outcome is known or no caller waits for it any more. The ledger applies each
-number only once, so an election costs the callers time, not an error. An attempt
-that was only slow still counts: the first one to be applied answers the callers.
+until its outcome is known or no caller waits for it any more. The ledger (see `ledger`)
+applies each batch number only once, so a leader election delays the callers but does
+not fail them. The callers get the result of whichever attempt is applied first, even if
+that attempt had timed out.
 
-An entry costs every replica the same, whatever it contains. So after a large batch the
-next one waits a moment for the clients that were just answered. Otherwise two halves of
-the clients would take turns, in twice as many entries.
+A log entry costs every replica the same, however many commands it contains. So after a
+large batch, the batcher pauses briefly, and lets the clients that it has just answered
+add their next commands. Without the pause, the clients would split into two groups that
+alternate, and would need twice as many entries.
 """
 
 import asyncio
@@ -51,7 +53,8 @@ PAUSE_SHARE = 0.25
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
-# The most attempts of one batch whose answers are awaited.
+# The most attempts to propose one batch whose answers we await at the same time. At the
+# limit, we stop waiting for the oldest attempt.
 MAX_UNANSWERED = 8
 
 
@@ -80,8 +83,9 @@ class Waiter(msgspec.Struct):
     size_bytes: int
     future: asyncio.Future[Applied[Any]]
     deadline_s: float
-    # Tells which commands the caller no longer wants. Only ``Batcher.propose_all`` sets
-    # this function, and its caller gets a list of outcomes instead of one outcome.
+    # Returns the offsets of the commands that the caller no longer wants. Only
+    # ``Batcher.propose_all`` sets this function. If it is set, ``future`` gets a list
+    # of outcomes instead of one outcome.
     withdrawn: Withdrawn | None = None
     # The offsets, in ``commands``, of the commands that the caller had withdrawn when
     # the batch was built. They are not proposed.
@@ -209,7 +213,7 @@ class BatchInFlight:
         self.payload = payload
         self.waiters = waiters
         self.attempt = 0
-        # True while an attempt has no answer.
+        # True while the latest attempt to propose this batch has no answer.
         self.open = False
         self.maybe_logged = False
 
@@ -275,15 +279,15 @@ class Batcher:
         self._loop = asyncio.get_running_loop()
         self._waiting = CommandQueue(limits)
         self._flight: BatchInFlight | None = None
-        # For each attempt of the batch in flight that may still be answered, the
-        # function that ends the wait for it.
+        # Maps the number of each unanswered attempt of the batch in flight to the
+        # function that stops waiting for its answer.
         self._unanswered: dict[int, Callable[[], None]] = {}
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
         self._sweeper: asyncio.TimerHandle | None = None
         self._earliest_s = float("inf")
         self._launching = False
-        # A pause ends early when commands of this size are waiting.
+        # The pause between two batches ends early once this many bytes are queued.
         self._awaited_bytes = 0.0
         self._launched_s = 0.0
         self._paused = False

@@ -9,9 +9,10 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Raft's timeouts. They suit one data centre; see ``multiplied`` for slower places.
+    """Raft's timeouts, tuned for one data centre.
 
-    Invariant: ``election_min_s`` > 3 * ``append_period_s``, as PySyncObj demands.
+    Use ``multiplied`` for slower networks. Invariant: ``election_min_s`` > 3 *
+    ``append_period_s``, as PySyncObj demands.
     """
 
     append_period_s: float = 0.05
@@ -19,7 +20,8 @@ class Timing:
     election_max_s: float = 0.6
     # A leader without answers from a majority for this long steps down.
     leader_fallback_s: float = 0.5
-    # After this long without such answers, a leader no longer says that it is current.
+    # After this long without answers from a majority, a leader no longer reports that
+    # its state is up to date.
     doubt_s: float = 0.5
     tick_s: float = 0.01
     keep_alive_s: float = 1.0
@@ -29,19 +31,20 @@ class Timing:
     # Interval at which the peers' high-water marks (how far their logs reach) are saved
     # to disk, if they have changed.
     marks_written_s: float = 10.0
-    # How long a candidate counts votes after its request has left. A replica that lost
-    # its disk has forgotten its votes, and waits this long before it joins. That is
-    # safe only if no replica counts longer than any other waits. So this time is part
-    # of the protocol: it is the same in all releases, and nothing may change it.
+    # How long a candidate accepts votes after it has sent its vote request. A replica
+    # that lost its disk has forgotten its votes, so it waits this long before it joins,
+    # to let those votes expire. That is safe only if no replica accepts votes for
+    # longer than any other replica waits. So this time is part of the protocol: it is
+    # the same in all releases, and nothing may change it.
     vote_counts_s: float = 1.8
     # The largest lag at which a follower still counts as up to date ("near").
     near_s: float = 2.0
 
     def multiplied(self, factor: float) -> Timing:
-        """Return these times with ``factor`` times the patience for peers.
+        """Return a copy with the timeouts for peers multiplied by ``factor``.
 
-        Heartbeats keep their pace, and what is promised to clients and peers stays. So
-        the replicas of a cluster may have different factors.
+        The heartbeat interval stays the same, as do the times that clients and peers
+        rely on. So the replicas of a cluster may use different factors.
         """
         return replace(
             self,
@@ -53,7 +56,7 @@ class Timing:
 
     @property
     def lagging_s(self) -> float:
-        """The lag at which a replica that hears its leader reports ``lagging``."""
+        """The lag at which a replica reports ``lagging`` although it has a leader."""
         return 5 * self.near_s
 
 
@@ -126,7 +129,8 @@ class ClusterConfig:
     max_members_schema: int = 1
     # ``host:port`` of the members as the settings give them, by node id.
     peer_addresses: Mapping[str, str] = field(default_factory=dict)
-    # True if clients must log in. Such a member serves only read replicas that do, too.
+    # True if this replica requires tokens from its clients. It then serves only read
+    # replicas that also require tokens.
     has_tokens: bool = False
 
     @property

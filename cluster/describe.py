@@ -34,7 +34,8 @@ LEADER_SILENT_S = 1.0
 # A disk write that hangs this long is reported as `disk_hangs`. If the write still
 # hangs after DISK_HANGS_S, the process ends.
 HANG_REPORTED_S = 3.0
-# The most unapplied log entries that `may_apply` searches.
+# The most unapplied log entries that `may_apply` searches. If there are more, it
+# assumes that one of them matches.
 MAX_SEARCHED_ENTRIES = 64
 
 
@@ -158,7 +159,7 @@ def _began_empty_s(node: RaftNode) -> float | None:
 
 
 def _state_age_s(node: RaftNode) -> float | None:
-    """Return how old our state may be; None if no leader was heard yet."""
+    """Return how old our state may be; None before any contact with a leader."""
     contact = node.leader_contact
     return contact.complete_age_s() if node.writer.lacks else contact.leader_age_s()
 
@@ -184,7 +185,8 @@ def _stands_aside(node: RaftNode) -> bool:
     1. Its log conflicts with the logs of a majority. This applies even if it has a
        leader, since that leader may be the replica itself: its disk may have been
        restored from a time when it was the only voter.
-    2. Its log conflicts with the log of any peer, and it hears no leader.
+    2. Its log conflicts with the log of any peer, and it has no recent contact with a
+       leader.
     """
     others = len(node.peers.with_other_history())
     is_outvoted = 2 * others > 1 + len(node.peers.members)

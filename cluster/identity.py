@@ -1,8 +1,9 @@
-"""A replica's identity, which every segment, snapshot and hello contains.
+"""A replica's identity, which is in every segment, snapshot and handshake.
 
-The id of a cluster says at which index its log begins: `4f0c52aab1d90e37` at 1, with an
-empty state, and `4f0c52aab1d90e37-3b9ad8f1` at 0x3b9ad8f1, with a restored state. So a
-replica that knows the id also knows if its own log is too short.
+The id of a cluster says at which index its log begins. The log of `4f0c52aab1d90e37`
+begins at index 1, with an empty state. The log of `4f0c52aab1d90e37-3b9ad8f1` begins at
+index 0x3b9ad8f1, with a state that was restored from a backup. So a replica can see
+from the id alone whether its own log ends before the cluster's first index.
 """
 
 import re

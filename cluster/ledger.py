@@ -1,8 +1,8 @@
-"""The replicated envelope around the user's state machine: numbered batches, and a CRC.
+"""Wraps the application's state machine to skip duplicate batches and keep a CRC.
 
 1. A batch is proposed again under its number until its outcome is known, so it may be
    in the log several times. The ledger applies each number once. It remembers the
-   outcomes of the last batches of each replica, and returns them for later copies.
+   outcomes of the last batches of each replica, and returns them for later duplicates.
    These outcomes are part of the replicated state.
 2. The running CRC covers all outcomes. Replicas compare it to prove that their states
    are equal.
@@ -34,8 +34,8 @@ REMEMBERED_INCARNATIONS = 4
 PIECE_BYTES = 512 * 1024
 CHECK_EVERY = 16
 CHECKS_KEPT = 256
-# The outcome of a command whose handler raises an ordinary exception. It is the same on
-# every replica: the list [1] in msgpack.
+# The outcome of a command whose handler raises an ordinary exception. These bytes are
+# the list [1] in msgpack, and are the same on every replica.
 INTERNAL_REFUSAL = b"\x91\x01"
 
 

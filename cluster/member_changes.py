@@ -1,8 +1,9 @@
 """Adds and removes members, at the request of a user or of a replica that joins.
 
-Any replica takes the request; the leader decides. Lists are numbered, and the leader
-appends only the next one, so a request can be repeated safely. Each round looks at the
-committed list, and proposes the step that is still missing.
+Any replica accepts such a request, and the leader decides on it. Member lists are
+numbered, and the leader appends only the list with the next number, so a request can be
+repeated safely. Each attempt reads the committed list, and proposes the change if it is
+still missing.
 """
 
 import asyncio
@@ -184,7 +185,8 @@ class MemberChanges:
         try:
             async with asyncio.timeout(self._attempt_s):
                 reason = await answered
-        except TimeoutError:  # The next round shows whether the change took effect.
+        except TimeoutError:
+            # The caller's next attempt shows whether the change took effect.
             return None
         finally:
             core.forget(on_library)

@@ -1,4 +1,4 @@
-"""The members of a cluster: a numbered list of ids, changed by one id at a time. Pure.
+"""The members of a cluster: a numbered list of ids, changed by one id at a time.
 
     (not a member) --add--> joining --has caught up--> voter --remove--> (not a member)
 
@@ -15,12 +15,13 @@ from typing import Self
 
 import msgspec
 
-# More members would only slow down each write.
+# The largest cluster that is allowed. More members would only slow down each write.
 MAX_MEMBERS = 7
 # Older versions refuse to start in a larger cluster. So this lower limit applies as
 # long as a replica may still be downgraded: see ``ClusterConfig.max_members_schema``.
 FORMER_MAX_MEMBERS = 5
-# The identity that all read replicas share. On the links, each adds ``/`` and its name.
+# The identity that all read replicas share. On its connections to members, a read
+# replica appends ``/`` and its own name to this id.
 READER_ID = "read-replica.service-registry"
 
 
@@ -50,7 +51,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return tuple(one for one in self.ids if one not in self.joining)
 
     def every_majority_has_one_of(self, some: Collection[str]) -> bool:
-        """True if each majority of this list contains one of ``some``."""
+        """True if every majority of the voters includes a member of ``some``."""
         voters = self.voters
         return sum(one in some for one in voters) >= len(voters) - len(voters) // 2
 
@@ -58,9 +59,9 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         """True if ``me`` has heard from enough members to learn of every past election.
 
         Replica ``me`` started with an empty or outdated disk, so it may have forgotten
-        its votes. ``some`` are the members that it has heard from since. They are
-        enough if every majority contains one of them: then one of them knows of each
-        leader that ``me`` may have helped to elect.
+        its votes. ``some`` are the members that it has heard from since. These members
+        are enough if every majority includes at least one of them. Then each leader
+        that ``me`` may have helped to elect is known to a member in ``some``.
 
         A change of the member list may be in some logs already. So the same must hold
         for every member list that can follow this one. The exception is a list in which

@@ -3,11 +3,12 @@
     directory --read--> ledger and machine --begin--> directory of a new cluster
     saved file --load----^
 
-1. A new cluster begins with one snapshot, which precedes all terms, and without a log.
+1. A new cluster begins with one snapshot, whose term is 0, and without a log.
 2. The replica that starts on this directory is the first member. The peers in its
-   settings start with empty disks, are founded by it, and get the snapshot from it.
-3. None of them can lead before, since the cluster's id says where its log begins (see
-   `identity`).
+   settings start with empty disks, and get the cluster id and the snapshot from this
+   first member.
+3. No peer can become leader before it has the snapshot, since the cluster's id says
+   where its log begins (see `identity`).
 4. ``begin`` may be interrupted at any point: the snapshot is durable and was read back
    before the old log is removed, and a replica refuses to start while both exist.
 """
@@ -42,7 +43,7 @@ INDEXES_PER_MS = 10
 # log skips ahead by this many indexes instead. We assume that the former cluster has
 # appended fewer entries than this since the state was saved.
 LEAP = 1_000_000_000
-# A restored log begins beyond this index, even if the clock says 1970.
+# The first index of a restored log is always above this, even if the clock says 1970.
 RESTORED_BEYOND = 10**12
 
 
@@ -80,8 +81,9 @@ def is_empty(files: Files) -> bool:
 def read(files: Files, ledger: Ledger) -> Held:
     """Apply the snapshot and the whole log of a data directory to ``ledger``.
 
-    It does not stop at the commit index on the disk: that index is written late, and
-    acknowledged entries may follow it. Raises StartRefused, as a start would.
+    Entries after the stored commit index are applied as well: that index is written to
+    disk late, so acknowledged entries may follow it. Raises StartRefused if a replica
+    would refuse to start on this directory.
     """
     wal, found = Wal.recover(files)
     wal.close()

@@ -28,7 +28,7 @@ class AppendFile(Protocol):
         """
 
     def trim(self) -> None:
-        """Cut off prepared zeros that were not overwritten, durably."""
+        """Durably truncate the preallocated zeros that were not overwritten."""
 
     def cut(self, size: int) -> None:
         """Truncate the file durably to ``size``; later writes continue from there."""
@@ -37,7 +37,7 @@ class AppendFile(Protocol):
         """Return once everything written so far survives a power cut (fdatasync)."""
 
     def size(self) -> int:
-        """Bytes written, including unsynced ones, without prepared zeros."""
+        """Return the bytes written, synced or not, without the preallocated zeros."""
 
     def close(self) -> None:
         """Close without syncing."""
@@ -57,8 +57,9 @@ class ReadFile(Protocol):
 
 
 class Files(Protocol):
-    """One flat data directory. Names are plain file names. Every call may raise
-    OSError.
+    """The files of one data directory, which has no subdirectories.
+
+    Names are plain file names. Every call may raise OSError.
     """
 
     def names(self) -> list[str]:
@@ -83,12 +84,10 @@ class Files(Protocol):
         """Bytes that this user may still write on the file system."""
 
     def free_inodes(self) -> int | None:
-        """Files that this user may still make there; None if there is no such limit."""
+        """Return how many more files this user may create; None if unlimited."""
 
     def reserve(self, name: str, size: int) -> None:
-        """Make ``name`` occupy ``size`` bytes of real disk (fallocate), or raise
-        OSError.
-        """
+        """Allocate ``size`` bytes of disk to ``name`` (fallocate), or raise OSError."""
 
 
 class Worker(Protocol):
@@ -100,8 +99,9 @@ class Worker(Protocol):
         done: Callable[[T], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        """Run ``job`` in the thread, then ``done(result)`` or ``failed(error)`` on the
-        loop.
+        """Run ``job`` in the thread, then call back on the event loop.
+
+        The callback is ``done(result)``, or ``failed(error)`` if the job raised.
         """
 
     async def close(self) -> None:
@@ -144,7 +144,10 @@ class LinkEvents(Protocol):
         """Frames can no longer be sent to ``peer``."""
 
     def on_frame(self, peer: str, frame: bytes) -> None:
-        """Take a frame. Raises ValueError for an invalid one, which ends the link."""
+        """Handle a frame from ``peer``.
+
+        Raises ValueError if the frame is invalid; the link is then closed.
+        """
 
 
 class Links(Protocol):
@@ -154,15 +157,16 @@ class Links(Protocol):
     """
 
     async def start(self, events: LinkEvents) -> None:
-        """Bind the Raft port, then dial the peers. Raises StartRefused when it cannot
-        be bound.
+        """Bind the Raft port, then dial the peers.
+
+        Raises StartRefused if the port cannot be bound.
         """
 
     def send(self, peer: str, frame: bytes) -> bool:
-        """Queue a frame (at most 2 MiB). False if there is no link, or its buffer is
-        full.
+        """Queue a frame of at most 2 MiB for ``peer``.
 
-        A full buffer also ends the link: the peer is too slow, and catches up later.
+        Returns False if there is no link, or if the link's buffer is full. A full
+        buffer also closes the link: the peer is too slow, and catches up later.
         """
 
     def drop(self, peer: str) -> None:
@@ -176,7 +180,7 @@ class Links(Protocol):
         """
 
     def hint(self, peer: str, address: str) -> None:
-        """Add an address to dial for ``peer``, which another member has told us of.
+        """Add an address to dial for ``peer``, as reported by another member.
 
         ``address`` is ``host:port``. It is ignored if it is invalid, or if we do not
         dial this peer.

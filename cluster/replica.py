@@ -1,9 +1,8 @@
-"""One replica, as the user of this package sees it: propose, wait, read the status,
-stop.
+"""The interface of one replica: propose, wait, read the status, and stop.
 
-Commands pass through a batcher (group commit) and a Raft node to a ledger (numbered
-batches), which applies them to the user's state machine. A command that was refused, or
-has an unknown outcome, is tried again until the caller's deadline.
+Commands pass through a batcher (group commit) and a Raft node to a ledger, which skips
+duplicate batches and applies the commands to the user's state machine. A command that
+was refused, or has an unknown outcome, is tried again until the caller's deadline.
 """
 
 import asyncio
@@ -63,14 +62,15 @@ DRAIN_S = 4.0
 # Timeout for closing links and workers. Together with HAND_OVER_S and DRAIN_S, a stop
 # takes at most 9 s on a sound disk.
 CLOSE_S = 3.0
-# A slow disk also gets the time for this many syncs, which finish its files.
+# On a slow disk, the timeout for closing is extended by the duration of this many
+# syncs, so that the last writes can finish.
 CLOSE_SYNCS = 8
 # A removed replica waits this long for the outcome of its last batch.
 LAST_ANSWER_S = 0.3
 # `Replica.save` yields pieces of at least this size, except for the last piece.
 SAVED_PIECE_BYTES = 256 * 1024
 
-# Work that only the leader does.
+# A duty is a background task that runs only on the leader.
 Duty = Callable[[], Awaitable[None]]
 
 
@@ -104,9 +104,10 @@ class Replica:
         self.leadership.add(name, duty)
 
     async def start(self) -> None:
-        """Recover from the disk, open the links, and begin to take part.
+        """Recover from the disk, open the links, and begin to take part in Raft.
 
-        Raises StartRefused, or a subclass, if the replica must not run like this.
+        Raises StartRefused, or a subclass, if the disk or the settings do not allow a
+        start.
         """
         recovery = await recover(self._config, self._surroundings, self._ledger)
         if recovery.torn_bytes:
@@ -190,7 +191,7 @@ class Replica:
 
     @property
     def schema(self) -> int:
-        """The newest command schema that all members know, so it may be proposed."""
+        """The agreed schema: the newest one whose commands may be proposed."""
         return self._ledger.min_schema
 
     def _refuse_callers(self, error: Refused, *, in_flight: bool) -> None:
@@ -297,7 +298,8 @@ class Replica:
         """
         batcher = await self._started(deadline_s)
         index = (await batcher.barrier(deadline_s)).index
-        # After a restart and an election, that takes one more entry.
+        # After a restart that is followed by an election, this replica counts as caught
+        # up only once it has applied one more entry. Wait for that.
         while not self.glance().caught_up:
             if asyncio.get_running_loop().time() >= deadline_s:
                 if not awaits_schema(self._running()):
@@ -310,8 +312,8 @@ class Replica:
         """Like ``barrier``, but try Raft's ReadIndex first, which writes no log entry.
 
         ReadIndex does not wait for the commands that are queued in this replica's
-        batcher. If it does not succeed quickly, this falls back to ``barrier``. So does
-        a replica that has not caught up yet.
+        batcher. If it does not succeed quickly, this falls back to ``barrier``. It also
+        falls back if this replica has not caught up yet.
         """
         await self._started(deadline_s)
         now_s = asyncio.get_running_loop().time()
@@ -508,7 +510,7 @@ class Replica:
         batcher.resume()
 
     async def stop(self) -> None:
-        """Hand the lead over, finish pending commands, close links and workers."""
+        """Transfer the leadership, finish pending commands, close links and workers."""
         if not self._stopping:
             await self.hand_over()
         node, batcher, feed = self._node, self._batcher, self._feed
@@ -550,22 +552,22 @@ class Replica:
     @staticmethod
     def _must_hand_over(node: RaftNode) -> bool:
         if node.peers.connected().isdisjoint(node.core.quorum.voters):
-            return False  # no connected peer could lead
+            return False  # No connected peer could take over.
         return node.core.is_leader or node.core.leader is None
 
 
 class Leadership:
-    """Starts each duty when this replica begins to lead, and cancels it at the end.
+    """Runs the leader-only tasks (duties) while this replica leads.
 
-    If a duty ends or raises while this replica leads, the process ends: a leader that
-    has silently stopped its health checks would be worse than none.
+    If a duty returns or raises while this replica leads, the process ends: a leader
+    that has silently stopped its health checks would be worse than no leader.
     """
 
     def __init__(self, fatal: Callable[[str], NoReturn]) -> None:
         self._fatal = fatal
         self._duties: dict[str, Duty] = {}
-        # A cancelled duty may still run when this replica leads again. Its next run
-        # waits for this lock.
+        # One lock per duty. A cancelled duty may still be running when this replica
+        # becomes leader again, so the duty's next run waits for its lock.
         self._running: dict[str, asyncio.Lock] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self.is_leading = False

@@ -1,5 +1,4 @@
-"""The interface of the replicated state machine, which the user of this package
-provides.
+"""The interface of the replicated state machine, which the application provides.
 
 Commands are opaque bytes. Each replica applies the same commands at the same positions,
 in the same order, on its event loop.
@@ -14,9 +13,9 @@ import msgspec
 # index * 256 + the command's offset in the entry.
 POSITIONS_PER_INDEX = 256
 
-# A function that tells which commands of a group their proposer no longer wants, as
-# offsets into the group. Those commands get the outcome LEFT_OUT. The function must not
-# raise.
+# A function that returns the offsets of those commands in a group that the caller no
+# longer wants to propose. Those commands get the outcome LEFT_OUT. The function must
+# not raise.
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
@@ -38,17 +37,17 @@ class StateMachine(Protocol):
         """Apply the commands of one entry; ``position`` is that of the first command.
 
         ``answered`` holds the outcomes of the commands that are done already. Skip
-        those commands, and append the outcome of each further command. A command that
-        is refused has an outcome, too.
+        those commands, and append the outcome of each further command. Append an
+        outcome even for a command that is refused.
 
         If this method raises, it must raise at the same command on every replica. The
-        ledger then gives the first command without an outcome the outcome
-        ``ledger.INTERNAL_REFUSAL``, and calls this method again for the rest.
-        MemoryError, RecursionError and UnknownCommand stop the replica instead.
+        ledger then records ``ledger.INTERNAL_REFUSAL`` as the outcome of the command
+        that raised, and calls this method again for the rest. MemoryError,
+        RecursionError and UnknownCommand stop the replica instead.
         """
 
     def applied(self, index: int) -> None:
-        """All commands of the entry at ``index`` were applied: show them to readers."""
+        """Make the changes of the entry at ``index``, now fully applied, visible."""
 
     def agreed(self, schema: int) -> None:
         """All members understand ``schema`` from the next command on.

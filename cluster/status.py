@@ -18,8 +18,8 @@ OTHER_HISTORY = "other_history"
 # In ``ClusterView.degraded``: this replica's disk was restored from an old image, and
 # the replica has not regained the lost log yet (`cluster.raft.rollback`).
 ROLLED_BACK = "rolled_back"
-# In ``ClusterView.degraded``: this replica has fallen far behind a leader whose
-# messages arrive (`cluster.raft.nearness`).
+# In ``ClusterView.degraded``: this replica has fallen far behind the leader, although
+# the leader's messages arrive (`cluster.raft.nearness`).
 LAGGING = "lagging"
 
 
@@ -54,12 +54,15 @@ class Role(StrEnum):
     """The role that a replica believes it has in its current term."""
 
     LEADER = "leader"
-    # A candidate is reported as a follower, too.
+    # A candidate is also reported as a follower.
     FOLLOWER = "follower"
 
 
 class WaitingCode(StrEnum):
-    """What a replica waits for; `cluster.describe` has the sentences."""
+    """What a replica waits for before it can serve.
+
+    `cluster.describe` builds the message for each code.
+    """
 
     DATA_DIRECTORY = "data_directory"
     OPERATOR = "operator"
@@ -73,7 +76,7 @@ class WaitingCode(StrEnum):
     # The next two codes occur only if the replica started with an empty disk.
     MORE_MEMBERS = "more_members"
     LEADER_WITH_LOG = "leader_with_log"
-    # Only a read replica waits for this.
+    # A read replica waits for a member that sends it the state (its feeder).
     FEEDER = "feeder"
 
 
@@ -96,7 +99,8 @@ class Trouble(NamedTuple):
     """Why a connection to a peer fails. Programs must use ``codes``, not the text."""
 
     text: str
-    # Never empty. A failed handshake adds its `cluster.transport.reasons.Reason`.
+    # Has at least one code. A failed handshake adds its
+    # `cluster.transport.reasons.Reason`.
     codes: tuple[str, ...] = (TroubleCode.OUT_OF_REACH,)
     # The part of ``text`` that says why a certificate is refused.
     certificate_problem: str = ""
@@ -117,11 +121,14 @@ class Condition:
     # have the same digest. Older versions send none. Only peers may see the digest,
     # since an attacker could use it to check guesses of a weak token.
     access_digest: str = field(default="", repr=False)
-    # True while the replica's clients wait too long. Older versions never say so.
+    # True while the replica is overloaded, so that its clients wait too long. Always
+    # False from older versions.
     is_overloaded: bool = False
-    # The read replicas that are connected to it, or have lately fallen silent.
+    # The names of the read replicas that are connected to the replica, or have recently
+    # fallen silent.
     readers: tuple[str, ...] = ()
-    # A member tells this only to read replicas; 0 while unknown.
+    # The replica's memory limit; 0 while unknown. A member sends it only to read
+    # replicas.
     memory_limit_bytes: int = 0
 
 
@@ -133,10 +140,11 @@ class MemberView:
     # The HTTP address in the member's hello; empty while unknown.
     advertise: str
     connected: bool
-    # From the member's last keep-alive, which it sends each second; None while unknown.
+    # The member's applied index, from the keep-alive that it sends each second; None
+    # while unknown.
     applied_index: int | None
-    # Seconds since its last frame; 0.0 for this replica itself, None if there was none
-    # yet.
+    # Seconds since the member's last message. It is 0.0 for this replica itself, and
+    # None if no message has arrived yet.
     contact_age_s: float | None
     # The newest schema that the member understands; None while unknown.
     schema: int | None = None
@@ -153,7 +161,8 @@ class MemberView:
     # The member's health report of the last seconds; None for this replica itself, and
     # while unknown.
     condition: Condition | None = None
-    # Of a read replica: the member that feeds it; empty while none does.
+    # Only for a read replica: the member that sends it the log entries (its feeder);
+    # empty while it has no feeder.
     feeder: str = ""
 
 
@@ -182,9 +191,9 @@ class ClusterView:
     # True once this replica has led, or has lagged the leader by at most
     # ``Timing.near_s``, at any time since its start.
     caught_up: bool
-    # Seconds since the leader was last heard (0.0 on the leader); None if it never was.
-    # While a disk problem blocks our log, this is instead the time since our log last
-    # had all committed entries.
+    # Seconds since the last message from a leader (0.0 on the leader); None if there
+    # was no such message. While a disk problem blocks our log, this is instead the time
+    # since our log last had all committed entries.
     contact_age_s: float | None
     stopping: bool
     # What this replica waits for before it can serve, as text ("the leader's log");
@@ -198,7 +207,7 @@ class ClusterView:
     waiting_code: str = ""
     # True once the disk was read. Before that there is not even an old state to serve.
     recovered: bool = True
-    # The newest schema that may be written: see `upgrade`.
+    # The agreed schema: the newest one whose commands may be written. See `upgrade`.
     written_schema: int = 1
     # True if entries that are not applied here yet may raise ``written_schema``.
     may_schema_rise: bool = False
@@ -214,13 +223,14 @@ class ClusterView:
     began_empty_s: float | None = None
     # The voters that our settings omit, or list at an outdated address.
     outdated_peers: tuple[str, ...] = ()
-    # Replicas that keep connecting, but are no members.
+    # Replicas that keep trying to connect, but are not members.
     non_members: tuple[str, ...] = ()
     # True on a read replica, which is not among ``members``.
     is_reader: bool = False
-    # On a read replica: the member that feeds it; empty while none does.
+    # On a read replica: the member that sends it the log entries; empty while there is
+    # no such member.
     feeder: str = ""
-    # The connected read replicas. A read replica has them from its feeder.
+    # The connected read replicas. A read replica copies this list from its feeder.
     readers: tuple[MemberView, ...] = ()
 
     @property

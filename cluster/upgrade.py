@@ -3,12 +3,14 @@
     new cluster --all members are connected--> the newest schema that all understand
     schema n --all members upgraded, and an operator finalizes--> the newest schema
 
-Requests wait for the first agreement (`describe.awaits_schema`). A new cluster that has
-lost a member before then works after a few seconds, but refuses newer commands until
-that member is back, since its version is unknown.
+In a new cluster, requests wait until the members have agreed on a first schema
+(`describe.awaits_schema`). If a member is lost before that agreement, the cluster
+starts to serve requests after a few seconds. But it refuses commands of newer schemas
+until that member is back, since the member's version is unknown.
 
-Until `finalize`, replicas of the former version can return and read everything.
-Afterwards, the log may contain commands that they do not know.
+Until `finalize`, a replica can be downgraded to the former version, and can still read
+the whole log. Afterwards, the log may contain commands that the former version does not
+know.
 """
 
 import asyncio
@@ -38,8 +40,8 @@ class SchemaAgreement:
         self._ledger = ledger
         self._schema = schema
         self._waiters = waiters
-        # The schema that ``finalize`` is raising the agreement to; 0 if it is not
-        # running.
+        # The schema to which a running ``finalize`` is raising the cluster; 0 while no
+        # ``finalize`` is running.
         self._final = 0
 
     def raise_to(self, peers: Peers, *, leads: bool) -> int:

@@ -1,5 +1,6 @@
-"""Callers that wait until this replica has applied an index, to read their own
-writes.
+"""Lets callers wait until this replica has applied a log index.
+
+Clients use this to read their own writes.
 """
 
 import asyncio

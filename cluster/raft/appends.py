@@ -1,8 +1,10 @@
-"""Sends followers the entries they lack, at most WINDOW_BYTES unanswered for each.
+"""Sends log entries to the followers, with flow control.
 
-The library sends all entries that a follower lacks in one tick. More than a link can
-buffer ends the link, and all of it is sent again, so a follower far behind never
-catches up. Here each ack makes room for more entries. Empty appends are not limited.
+At most WINDOW_BYTES of entries may be unacknowledged per follower. PySyncObj instead
+sends all entries that a follower lacks in one tick. If they overflow the link's buffer,
+the link is closed and everything is sent again, so a follower that is far behind never
+catches up. Here each ack makes room for more entries. Empty appends (heartbeats) are
+not limited.
 """
 
 from collections import deque

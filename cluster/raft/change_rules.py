@@ -1,13 +1,14 @@
-"""Whether the leader may begin a change of the members now.
+"""The rules for when the leader may begin a change of the members.
 
-1. One id at a time, and only after the last change is committed. Otherwise there could
-   be two majorities without a common member.
-2. Only after an entry of the leader's own term is committed. Before that, an
-   uncommitted change of a former leader, which this log lacks, may still win (Ongaro's
-   correction of 2015 to single-server changes).
-3. Only while a majority of the new voters answers. Otherwise the cluster could commit
+1. A change affects one member, and begins only after the previous change is committed.
+   Otherwise there could be two majorities without a common member.
+2. An entry of the leader's own term must be committed first. Before that, a former
+   leader's uncommitted change, which this log lacks, may still be committed by a later
+   leader (Ongaro's correction of 2015 to single-server changes).
+3. A majority of the new voters must be answering. Otherwise the cluster could commit
    nothing after the change.
-4. The leader does not remove itself, since it would have to count without its own copy.
+4. The leader does not remove itself, since it would then have to count majorities
+   without its own copy of the log.
 """
 
 from collections.abc import Callable
@@ -36,7 +37,8 @@ class ChangeRules:
     ) -> None:
         """A follower counts as connected if it has answered within ``silent_s``.
 
-        ``leave()`` begins to hand the lead over, if this leader is to be removed.
+        ``leave()`` starts a leadership transfer. It is called if a change would remove
+        this leader.
         """
         self._core = core
         self._member_lists = member_lists

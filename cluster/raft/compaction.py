@@ -1,12 +1,12 @@
-"""Snapshots of our own state, the log that they replace, and snapshots from a leader.
+"""Makes snapshots, shortens the log after them, and installs the leader's snapshots.
 
 A snapshot is taken on the event loop by shallow copies, and written in the bulk worker.
 The log is shortened only when the snapshot is durable. While a received snapshot is
 being installed, no entry is applied.
 
 A leader keeps the older log that its followers still need, up to `catch_up_bytes`.
-Otherwise a follower whose snapshot takes longer than the leader's next one would need
-one snapshot after another.
+Otherwise the leader might drop those entries while a slow follower is still receiving a
+snapshot, and that follower would need one snapshot after another.
 """
 
 import asyncio
@@ -29,15 +29,16 @@ from cluster.storage.snapshot_file import SnapshotMeta
 # A snapshot is due when the log written since the last snapshot is this many times as
 # large as that snapshot (Redis has the same rule for its append-only file). So the log
 # in memory, and the time to replay it, stay in proportion to the state. With a ratio of
-# 1, snapshots write at most as many bytes as the log does, unless the state exceeds
-# ``snapshot_log_max_bytes``. They take only a tenth of the log's processor time, since
-# encoding a snapshot is cheaper than applying entries.
+# 1, snapshots write at most as many bytes to disk as the log does, unless the state
+# exceeds ``snapshot_log_max_bytes``. Snapshots then take only a tenth of the CPU time
+# that the log takes, since encoding a snapshot is cheaper than applying entries.
 SNAPSHOT_RATIO = 1
 # For slow followers, a leader keeps up to this many intervals of old log. An interval
 # is the amount of log written between two snapshots. A follower that gets a snapshot
 # also needs all later entries: the snapshot may be one interval old when its transfer
-# begins, and the transfer takes at most one more if the network is faster than the
-# writes. The other two intervals are a margin for installing it, and for pauses.
+# begins, and the transfer takes at most one more interval if the network is faster than
+# the writes. The other two intervals are a margin for installing the snapshot, and for
+# pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0
@@ -45,7 +46,7 @@ READ_AGAIN_S = 1.0
 
 
 def log_kept_bytes(newest: SnapshotMeta | None, limits: Limits) -> int:
-    """Return how much log may follow the newest snapshot until the next is due."""
+    """Return how many bytes of log after ``newest`` trigger the next snapshot."""
     state_bytes = 0 if newest is None else newest.size_bytes
     due_bytes = max(limits.snapshot_log_min_bytes, SNAPSHOT_RATIO * state_bytes)
     return min(limits.snapshot_log_max_bytes, due_bytes)
@@ -58,7 +59,7 @@ def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
 
 
 class Compaction:
-    """Makes and installs snapshots. Peers get the one in ``newest``.
+    """Makes and installs snapshots. ``newest`` is the snapshot that peers get.
 
     ``needed()`` returns pairs of (index, follower): the follower will continue with the
     entries after that index.
@@ -117,9 +118,10 @@ class Compaction:
         due_bytes = log_kept_bytes(self.newest, limits)
         if self._room.is_low:
             due_bytes = min(due_bytes, limits.segment_bytes)
-        # The snapshot from which a cluster was restored is marked as the beginning of a
-        # new cluster. Replace it at once by an ordinary snapshot. Otherwise a replica
-        # that later lost its log would find that mark, and found the cluster again.
+        # The snapshot from which a cluster was restored has the flag
+        # ``begins_cluster``. Replace it at once by an ordinary snapshot. Otherwise a
+        # replica that later lost its log would see that flag, and would start the
+        # cluster a second time.
         is_first = self.newest is not None and self.newest.begins_cluster
         if is_first or self._wal.bytes_written - self._log_bytes >= due_bytes:
             self.make()
@@ -213,8 +215,8 @@ class Compaction:
         """Return the index from which to keep the log for the sake of slow followers.
 
         A follower is ignored if it needs more than ``catch_up_bytes`` of old log, or if
-        our disk is nearly full. Returns ``usual`` if no other follower needs older
-        entries.
+        our disk is nearly full. ``usual`` is the index from which the log is kept
+        anyway. It is returned if none of the remaining followers needs older entries.
         """
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):
@@ -277,7 +279,7 @@ class Compaction:
         self._installed(meta.index)
 
     async def _restore(self, meta: SnapshotMeta) -> None:
-        """Load the snapshot; retry while a resource such as descriptors is lacking."""
+        """Load the snapshot; retry after temporary errors such as EMFILE."""
         while True:
             chunks = self._store.chunks(meta)
             try:

@@ -1,10 +1,12 @@
-"""The Raft core of one replica: the library's, with its unsafe steps replaced.
+"""The Raft core of one replica: PySyncObj's core, with its unsafe steps replaced.
 
-docs/internals/raft.md lists the defects. This file replaces how entries are applied
-(after an exception in ``apply`` the library would retry the entry on every tick, and
-after an exception in a callback it would apply the entry twice), what a leader takes
-for committed (only what its own disk has), how appends are sent, and how members
-change.
+docs/internals/raft.md lists the defects of this library. This file replaces:
+
+- How entries are applied. After an exception in ``apply`` the library would retry the
+  entry on every tick, and after an exception in a callback it would apply the entry
+  twice.
+- Which entries a leader treats as committed: only those that are on its own disk.
+- How appends are sent, and how the members change.
 """
 
 from collections.abc import Callable
@@ -43,7 +45,8 @@ class RaftCore(LibraryCore):
        callbacks of the entry's proposal run.
     """
 
-    # Returns why a change of members is refused now, None if it is not.
+    # A callback that returns why a change of members is refused now, or None if the
+    # change is allowed.
     judge_change: Callable[[Members], Denial | None] = staticmethod(_deny)
     # Why the last proposed change was refused.
     denial: Denial | None = None
@@ -73,9 +76,11 @@ class RaftCore(LibraryCore):
         self._apply_entry = apply_entry
         self._on_state_changed = state_changed
         self._want_tick = want_tick
-        # False only if the library's queue of proposals is known to be empty.
+        # False if the library's queue of proposals is certainly empty; True if it may
+        # contain proposals.
         self.has_proposals = False
-        # True once an entry was applied soon after this process had proposed it.
+        # True once this process has applied one of its own proposals shortly after
+        # proposing it. That proves that our state was up to date (see `nearness`).
         self.has_applied_own = False
         self._quiet_until_s = 0.0
         # The commit index and the index of the newest entry that were last sent to the
@@ -121,7 +126,7 @@ class RaftCore(LibraryCore):
         self.commit_index = journal.getRaftCommitIndex()
         self.quorum = Quorum(self, node_id, journal.member_lists.present)
         journal.member_lists.changed = self.quorum.follow
-        if not self.quorum.voters:  # the only voter: lead at once
+        if not self.quorum.voters:  # We are the only voter, so become leader at once.
             self.election_deadline_s = 0.0
 
     # -- proposals
@@ -160,7 +165,7 @@ class RaftCore(LibraryCore):
         self.has_proposals = library.now_s() - began_s >= self._append_period_s
 
     def hold_proposals(self, for_s: float) -> None:
-        """As leader, append nothing for this long, so that a successor has our log."""
+        """As leader, append nothing for ``for_s``, so that a successor can catch up."""
         self._quiet_until_s = library.now_s() + for_s
 
     def forget(self, answer: LibraryCallback) -> None:
@@ -197,8 +202,8 @@ class RaftCore(LibraryCore):
         """As leader, send newly written entries and the newest commit index.
 
         Entries are sent as soon as the log worker has them, before they are synced.
-        Entries and commit index share one message, since each additional message costs
-        every replica a turn.
+        Entries and commit index share one message, since each additional message wakes
+        up the Raft node of every replica once more.
         """
         if not self.is_leader:
             return
@@ -282,15 +287,19 @@ class RaftCore(LibraryCore):
         self.set_term(self.term, candidate)
 
     def unconfirmed_s(self) -> float:
-        """As leader, return how long no majority has answered; 0 below ``doubt_s``."""
+        """As leader, return the seconds since a majority last answered.
+
+        Returns 0 while that time is within ``Timing.doubt_s``.
+        """
         silent_s = library.now_s() - self.quorum.heard_s()
         return silent_s if self.quorum.voters and silent_s > self._doubt_s else 0.0
 
     def show_doubt(self) -> None:
-        """As leader without a majority, let the followers see that nothing commits.
+        """Make sure that our log has an uncommitted entry while no majority answers.
 
-        They may still hear our heartbeats. An entry that stays uncommitted stops their
-        lease clocks, in all releases.
+        The followers may still receive this leader's heartbeats, so they would not
+        notice that writes are stalled. When they see an entry that stays uncommitted,
+        they stop their lease clocks. This works with followers of every release.
         """
         if self.last_index == self.committed_index:
             self._journal.add(NO_OP, self.last_index + 1, self.term)
@@ -307,7 +316,7 @@ class RaftCore(LibraryCore):
         return True
 
     def state_changed(self, old: int, new: int) -> None:
-        """See LibraryCore."""
+        """Handle a change of our role between follower, candidate and leader."""
         super().state_changed(old, new)
         # Forget which entry was sent last: another leader may replace that entry before
         # this replica leads again.
@@ -330,9 +339,10 @@ class RaftCore(LibraryCore):
     # -- changes of the members
 
     def member_change_in(self, command: bytes) -> Members | None:
-        """See LibraryCore. Only the leader checks changes of the members.
+        """As leader, return the member list that ``command`` proposes, or None.
 
-        On followers, `member_lists` reads the changes from the log.
+        Only the leader checks changes of the members. On followers, `member_lists`
+        reads the changes from the log.
         """
         if command[:1] != MEMBERS or not self.is_leader:
             return None

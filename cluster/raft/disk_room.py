@@ -7,8 +7,9 @@
 | a quota       | the reserve is refused, though the disk has room | `quota_low`     |
 | anything      | the log cannot be written                        | `exhaustion`'s  |
 
-All have the same effect: the replica takes no writes, hands the lead over, makes its
-snapshots earlier, and goes on reading. So `disk_low` is reported with each of them.
+All these shortages have the same effect: the replica refuses writes, transfers its
+leadership, makes its snapshots earlier, and still serves reads. So the code `disk_low`
+is reported together with each of the other codes.
 """
 
 from collections.abc import Callable
@@ -90,7 +91,7 @@ class DiskRoom:
 
     @property
     def codes(self) -> tuple[str, ...]:
-        """Return `disk_low` and its causes; nothing if there is room."""
+        """Return `disk_low` and the codes of its causes; empty if there is room."""
         lacks = self._log_lacks()
         return (*(self._scarce or (DISK_LOW,)), lacks) if lacks else self._scarce
 
@@ -183,5 +184,5 @@ class DiskRoom:
             self._report("could not reserve disk space", {"error": str(error)})
 
     def close(self) -> None:
-        """Give the workers no more jobs."""
+        """Stop submitting jobs to the worker threads."""
         self._closed = True

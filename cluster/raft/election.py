@@ -1,15 +1,16 @@
 """Pre-vote: a replica asks whether it could win before it begins an election.
 
-1. A peer grants a pre-vote only if it has not heard a leader for the shortest election
-   timeout (Raft dissertation, 9.6 and 4.2.3). Without this, a replica that was paused
-   or half disconnected would raise the term again and again.
-2. A peer that knows a newer term answers with it. The library does not answer, so an
-   old leader would never learn of the newer term.
-3. If two replicas ask at the same time, one of them goes first. Otherwise each would
-   vote for itself, and the cluster would wait for another election timeout.
-4. An election takes two syncs in a row, the candidate's and the voter's. While one is
-   under way, a replica waits that much longer before it begins another. A voter grants
-   no pre-vote while its vote waits for the disk.
+1. A peer grants a pre-vote only if it has had no message from a leader for the shortest
+   election timeout (Raft dissertation, 9.6 and 4.2.3). Without this, a replica that was
+   paused or half disconnected would raise the term again and again.
+2. A peer that knows a newer term answers with that term. PySyncObj itself sends no such
+   answer, so an old leader would never learn of the newer term.
+3. If two replicas ask at the same time, one of them lets the other campaign first.
+   Otherwise each would vote for itself, and the cluster would wait for another election
+   timeout.
+4. An election takes two disk syncs in a row, the candidate's and the voter's. While an
+   election is under way, a replica adds the time of two syncs to its election timeout.
+   A voter grants no pre-vote while its last vote is not yet on disk.
 """
 
 from collections.abc import Callable
@@ -90,7 +91,7 @@ class Election:
             self._postpone(now)
         elif core.other_voters and not core.is_asked_to_lead:
             self._begin_round(now)
-        else:  # asked to take the lead, or the only voter
+        else:  # The leader asked us to take over, or we are the only voter.
             core.may_campaign = True
 
     def _extra_wait_s(self) -> float:
@@ -130,7 +131,8 @@ class Election:
         _, last_index, last_term = self._journal.log[-1]
         theirs, ours = (message.last_term, message.last_index), (last_term, last_index)
         if theirs < ours:
-            # There is no leader, and our log is newer than the peer's.
+            # We have no leader, and our log is newer than the peer's. So we are the
+            # better candidate.
             self._ask_soon()
         elif theirs > ours or not self._goes_before(peer):
             self._yield()
@@ -142,7 +144,7 @@ class Election:
         That is the case if we have just asked for pre-votes too, or have won them, and
         our id is the smaller one.
         """
-        # Our question may have waited for a sync before it left.
+        # Our pre-vote request may have waited for a disk sync before it was sent.
         asked_ago_s = library.now_s() - self._asked_s - self._sync_s()
         is_rival = self._won or asked_ago_s < RIVAL_SHARE * self._election_min_s
         return is_rival and self._node_id < peer
@@ -177,8 +179,9 @@ class Election:
     def leader_link_broke(self) -> None:
         """Ask for pre-votes soon: the leader's process or host is probably gone.
 
-        If only the link broke, the peers still hear the leader and refuse. The random
-        delay keeps two followers from campaigning against each other.
+        If only the link broke, the peers are still in contact with the leader, and
+        refuse the pre-vote. The random delay keeps two followers from campaigning
+        against each other.
         """
         self._is_link_down = True
         self._ask_soon()

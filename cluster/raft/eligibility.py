@@ -1,13 +1,15 @@
-"""Whether this replica may vote, campaign, and go on leading.
+"""Decides whether this replica may vote, campaign, and remain the leader.
 
-- A replica that stops, or has a nearly full disk, hands the lead over. It seeks the
-  lead again only if there is no leader for a while, since it may be the only one with
-  the whole log.
-- So does a leader whose disk is much slower than a majority's (see `slow_leader`).
-- If the disk does not answer, a leader steps down, since each write waits for its disk.
-  After DISK_HANGS_S the process ends. A full disk does answer, so it ends no process.
-- A leader that hears no majority steps down: its peers may hear it although it does not
-  hear them.
+- A leader that is stopping, or has a nearly full disk, transfers its leadership. Such a
+  replica campaigns again only if there is no leader for a while, since it may be the
+  only replica with the whole log.
+- The same applies to a leader whose disk is much slower than the disks of a majority
+  (see `slow_leader`).
+- If its disk hangs, a leader steps down, since each write waits for the leader's disk.
+  After DISK_HANGS_S the process ends. A full disk returns errors instead of hanging, so
+  it does not end the process.
+- A leader that gets no answers from a majority steps down. Its peers may still receive
+  its heartbeats, and would then never elect another leader.
 - A joining replica neither votes nor campaigns (see `founding`).
 """
 
@@ -44,7 +46,7 @@ class Eligibility:
         hang_up: Callable[[str], None],
         fatal: Callable[[str], NoReturn],
     ) -> None:
-        """``hang_up(peer)`` ends the links with a peer; they are dialled again."""
+        """``hang_up(peer)`` closes the links with a peer, which are then redialled."""
         self.is_stopping = False
         self._core = core
         self._writer = writer
@@ -58,7 +60,8 @@ class Eligibility:
         self._began_s = library.now_s()
         self._next_ask_s = 0.0
         self._asked = 0
-        # The peers to ask while this replica is leaving; if empty, all voters.
+        # The peers that we ask to take over while this replica gives up its leadership.
+        # If this is empty, all voters are asked.
         self._successors: tuple[str, ...] = ()
         self._unheard_since_s: float | None = None
 
@@ -67,7 +70,7 @@ class Eligibility:
         return self._identity().standing is Standing.MEMBER
 
     def may_campaign(self) -> bool:
-        """True if this replica may seek the lead now."""
+        """True if this replica may start an election now."""
         quorum = self._core.quorum
         if not self.may_vote() or not quorum.is_voter:
             return False
@@ -96,17 +99,17 @@ class Eligibility:
         return self.is_stopping or (until_s > 0.0 and library.now_s() < until_s)
 
     def leave(self, successors: tuple[str, ...] = ()) -> None:
-        """Hand the lead over to one of ``successors``, or to any voter."""
+        """Transfer the leadership to one of ``successors``, or to any voter."""
         self._successors = successors
         self._is_leaving_until_s = library.now_s() + LEAVE_S
 
     def _is_disk_stuck(self) -> bool:
-        """True if the write under way takes far longer than the last one did."""
+        """True if the current disk write takes far longer than the previous write."""
         usual_s = SYNCS_PER_WRITE * self._writer.usual_s
         return self._writer.busy_s() > 2 * self._timing.election_max_s + usual_s
 
     def is_sync_slow(self) -> bool:
-        """True if the sync under way outlasts a heartbeat, but does not hang."""
+        """True if the current sync outlasts a heartbeat interval, but is not stuck."""
         is_slow = self._writer.busy_s() > self._timing.append_period_s
         return is_slow and not self._is_disk_stuck()
 
@@ -129,7 +132,7 @@ class Eligibility:
             self._core.step_down()
 
     def after_tick(self) -> None:
-        """Give the lead up if this replica should not lead."""
+        """Give up the leadership if this replica should not lead."""
         if not self._core.is_leader:
             self._unheard_since_s = None
             return
@@ -157,7 +160,9 @@ class Eligibility:
             return
         self._core.step_down()
         for peer in self._others():
-            self._hang_up(peer)  # so that peers that still hear us notice at once
+            # Peers that still get our heartbeats then notice at once that we stepped
+            # down.
+            self._hang_up(peer)
 
     def hand_over_if_unfit(self) -> None:
         """If this leader is leaving or low on disk, ask peers in turn to take over."""
@@ -172,8 +177,10 @@ class Eligibility:
             peer = peers[self._asked % len(peers)]
             self._asked += 1
             if self._core.hand_over_to(peer):
-                # With one more entry, our log would be longer than the candidate's, and
-                # it would not get our vote. Its request first waits for its own sync.
+                # Append nothing during the transfer. With one more entry, our log would
+                # be longer than the candidate's, and the candidate would not get our
+                # vote. Allow for disk syncs, since the candidate syncs its new term
+                # before it asks for votes.
                 syncs_s = 2 * self._writer.expected_s()
                 self._core.hold_proposals(self._timing.election_min_s / 3 + syncs_s)
                 self._next_ask_s = now_s + self._timing.election_min_s + syncs_s

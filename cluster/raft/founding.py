@@ -1,8 +1,8 @@
 """How a cluster begins exactly once, and how a replica with an empty disk joins one.
 
-    empty --all peers are reachable and empty, mine is the first id--> member
+    empty --all peers are reachable and empty, and our id is the smallest--> member
     empty --a member sends Found, and no election has been held--> member
-    empty --the cluster has elected, one of each majority was heard--> joining
+    empty --the cluster has held an election, and enough members replied--> joining
     joining --caught up--> member
 
 A replica may have voted, and acknowledged entries, before it lost its disk. These rules
@@ -10,19 +10,20 @@ keep it from breaking those promises:
 
 1. An empty replica becomes a full member at once only if *all* peers have just answered
    that no election was ever held. Otherwise a majority of wiped replicas could found a
-   second cluster beside the survivor. An earlier vote or ack has left its term in at
-   least one other replica.
+   second cluster beside the surviving replica. If this replica ever voted or
+   acknowledged an entry, at least one other replica has stored that term.
 2. A joining replica does not vote.
-3. It first hears one member of each majority, and then follows no leader of an older
-   term than theirs. Otherwise a leader that it once helped to replace could commit with
-   its help, and lose what it acknowledged to the next leader. The next list of members
-   may be in some logs already, so the majorities of all possible next lists count as
-   well.
-4. It joins only when a vote that it gave before can no longer elect a leader
-   (``vote_counts_s``).
-5. Rule 1 asks only the peers in the settings, which may be outdated. So an empty
-   replica that has heard a member outside them takes no part in founding, until that
-   member turns out to be empty, too.
+3. Before it joins, an empty replica needs a hello from at least one member of every
+   majority. It then follows no leader whose term is older than the terms in those
+   hellos. Otherwise a deposed leader could commit with this replica's help, and
+   overwrite entries that this replica had acknowledged to the next leader. The next
+   list of members may be in some logs already, so the majorities of all possible next
+   lists count as well.
+4. An empty replica joins only after its earlier votes have expired, so that they can no
+   longer elect a leader (``vote_counts_s``).
+5. Rule 1 asks only the peers in the settings, which may be outdated. So if an empty
+   replica gets a hello from a cluster member that its settings omit, it takes no part
+   in founding until that member also turns out to be empty.
 """
 
 from collections.abc import Callable
@@ -97,7 +98,7 @@ class Founding:
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
-        """Send FoundQuery to all peers if a round is due and this replica must ask."""
+        """Send FoundQuery to all peers, if it is our job and the next query is due."""
         if now_s < self._next_round_s or not self._is_mine_to_ask(self._current()):
             return
         me = self._current()
@@ -234,5 +235,5 @@ class Founding:
 
     @property
     def is_awaiting_members(self) -> bool:
-        """True if a cluster was found, and too few of its members have been heard."""
+        """True if we have seen a cluster, but too few of its members to join it."""
         return bool(self._seen) and self._becoming is None

@@ -46,7 +46,7 @@ _BEFORE_A_CLUSTER = (
     wire.Found,
     *_QUESTIONS,
 )
-# These messages say what a peer knows, and ask for nothing.
+# These messages only report a peer's status, and need no answer.
 _STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
 # These messages rarely give the Raft node more work. So after handling one, we wake the
@@ -62,12 +62,13 @@ _ROUTINE = (
     wire.ReadAnswer,
     *_QUESTIONS,
 )
-# Each handler takes one class of messages, which a table's type cannot express.
+# Each handler takes one specific class of message. The type of the handler table cannot
+# express that, so the message is ``Any``.
 _Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
 
 
 class Node(Protocol):
-    """The parts of a node that get messages (`cluster.raft.node.RaftNode`)."""
+    """The parts of `cluster.raft.node.RaftNode` that the gateway uses."""
 
     config: ClusterConfig
     ledger: Ledger
@@ -217,7 +218,7 @@ class Gateway:
             node.founding.on_cluster_seen(peer, seen)
             self._compare_logs(peer, said)
             node.save_addresses()
-        elif reason == "left":  # The peer has a newer list, without us.
+        elif reason == "left":  # The peer has a newer member list that omits us.
             node.removal.notified()
         elif reason in (OTHER_CLUSTER, OTHER_HISTORY) or (
             reason is not None and node.identity.standing is Standing.EMPTY
@@ -360,7 +361,10 @@ class Gateway:
         return journal.term_at(index) not in (None, term)
 
     def _stand_aside(self, peer: str) -> None:
-        """Disconnect a leader whose log conflicts with ours, until it restarts."""
+        """Disconnect a leader whose log conflicts with ours.
+
+        That leader is refused until its process restarts.
+        """
         said = self.peers[peer].hello
         assert said is not None
         self._contradicting[peer] = said.incarnation
@@ -438,8 +442,8 @@ class Gateway:
     def follow_members(self) -> None:
         """Dial the members that the cluster has agreed on, and no other replica.
 
-        Links to peers that know a newer list stay: one of them may be the leader, from
-        which we learn that list.
+        As an exception, links to peers that have a newer member list are kept. One of
+        those peers may be the leader, from which we will learn that list.
         """
         me = self._node.identity
         if me.standing is Standing.EMPTY:

@@ -1,10 +1,11 @@
 """The hello that replicas exchange at every handshake, and the reasons to refuse one.
 
-The link authenticates a hello. Both sides show the reason of a refusal.
+The transport authenticates each hello. If a hello is refused, both replicas show the
+reason in their status.
 
-The newer of the two lists of members decides which replica is a member, however old the
-other list is. So a replica that was away during a change can still connect to the
-leader, and learn of the change.
+If the two replicas have different member lists, the newer list decides which replica is
+a member, however old the other list is. So a replica that was away during a change can
+still connect to the leader, and learn of the change.
 """
 
 import msgspec
@@ -17,7 +18,7 @@ from cluster.raft.history import Run
 from cluster.raft.wire import INCARNATION_BYTES, Count
 from cluster.status import OTHER_CLUSTER, OTHER_HISTORY, REMOVED
 
-# The links refuse a longer hello.
+# The size limit of an encoded hello. The transport refuses longer ones.
 HELLO_BYTES = 4 * KIB
 
 NOT_A_MEMBER = "not_a_member"
@@ -41,7 +42,7 @@ class Logs(msgspec.Struct, frozen=True, array_like=True):
 
     reaches: HighWater
     commit_index: Count
-    # The terms in the sender's log.
+    # The terms in the sender's log, with the index at which each begins.
     history: tuple[Run, ...]
     # How far the log of each other member once reached, as the sender remembers it. A
     # member uses this to detect that its disk was restored from an old image.
@@ -66,14 +67,15 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     term: Count
     advertise: str
     schema: int
-    # Where peers reach the sender; empty from an older version.
+    # The ``host:port`` at which peers reach the sender. Older versions leave it empty.
     address: str = ""
     # The members that do not vote yet.
     joining: tuple[str, ...] = ()
     # True if the sender's version supports adding and removing members.
     knows_changes: bool = False
-    # Where the sender reaches its peers, as ``host:port`` by node id, since a name may
-    # be outdated for a while. These are only hints: the handshake proves identities.
+    # The ``host:port`` at which the sender reaches each of its peers, by node id. This
+    # helps while a peer's DNS name is outdated. The addresses are only hints: the
+    # handshake proves each peer's identity.
     peer_addresses: dict[str, str] = {}
     # The state of the sender's log. None if the sender's version is too old to know the
     # message `LogEnd`.

@@ -1,13 +1,13 @@
-"""How far each replica's log on disk once reached, as the others remember it.
+"""High-water marks: how far each replica's log on disk once reached.
 
-A disk that is restored from an old image has lost what its replica promised since:
-acknowledged entries, and votes. Only its peers can know. So each replica tells them
-every second how far its synced log reaches, they write that down, and every hello
-repeats it to the replica that it is about (see `rollback`).
+A disk that is restored from an old image has lost the entries that its replica has
+acknowledged since, and its later votes. Only the replica's peers can detect this. So
+each replica tells its peers every second how far its synced log reaches. The peers save
+this mark to a file, and send it back to that replica in every hello (see `rollback`).
 
-The file is only a best effort. If it is missing, damaged, of another cluster or of a
-newer version, the replica starts without marks. Damage is reported, since the disk may
-corrupt other files, too.
+The file is kept on a best-effort basis. If it is missing, damaged, of another cluster
+or of a newer version, the replica starts without marks. Damage is reported, since the
+disk may also corrupt other files.
 """
 
 from collections.abc import Callable, Collection
@@ -117,7 +117,7 @@ class HighWaterMarks:
         self._next_s = 0.0
 
     def was_damaged(self, now_s: float) -> bool:
-        """True if the file was found damaged not long ago."""
+        """True if the file was found damaged within the last DAMAGE_SHOWN_S."""
         return self._damaged_s is not None and now_s - self._damaged_s < DAMAGE_SHOWN_S
 
     def reached(self, peer: str, mark: HighWater) -> None:
@@ -148,7 +148,8 @@ class HighWaterMarks:
         self._worker.submit(lambda: write(self._files, content), saved, self._failed)
 
     def _failed(self, error: BaseException) -> None:
-        # Not fatal: what is in memory still helps, and the next attempt may succeed.
+        # Not fatal: the marks in memory are still used, and the next attempt may
+        # succeed.
         self._is_saving = False
         if not self._has_failed:
             self._has_failed = True

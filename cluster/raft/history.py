@@ -1,18 +1,20 @@
-"""Which terms a log consists of: enough to prove that two logs contradict each other.
+"""Summarizes a log by its terms, to detect logs that contradict each other.
 
-After most disks of a cluster were restored from old images, their replicas may have
-elected a leader, and acknowledged writes, at indexes where the third has other
-acknowledged writes. Neither log may replace the other then. In Raft,
+Suppose that two of three disks are restored from old images. Their replicas may then
+elect a leader and acknowledge writes, at indexes where the third replica has other
+acknowledged writes. Neither log may then replace the other. Raft guarantees:
 
-1. all committed entries of two replicas are the same, as far as both logs reach,
-2. a term has one leader. It begins with an entry of its own, so every log that has
-   entries of this term has the same first one, committed or not.
+1. All committed entries of two replicas are the same, as far as both logs reach.
+2. A term has one leader, which begins the term with an entry of its own. So all logs
+   that have entries of this term have the same first entry in it, committed or not.
 
-So a log is a sequence of *runs*, one per term, and where those of two replicas break
-one of these rules, there are two histories. Both may have elected a leader for the same
-term at the same index, as a restored cluster repeats what the former one did. So a run
-contains a checksum of its second entry: that has the name of the process that proposed
-it, and no two processes have the same name.
+We describe a log as a sequence of *runs*, where a run is the range of entries of one
+term. If the runs of two replicas break one of these rules, their logs have different
+histories.
+
+A restored cluster repeats the steps of the original cluster, so both histories may
+begin the same term at the same index. To tell them apart, a run contains a checksum of
+its second entry. That entry contains the unique id of the process that proposed it.
 """
 
 import zlib
@@ -64,7 +66,7 @@ class History:
         self._runs = list(_until(self._runs, from_index - 1))
 
     def reset(self, index: int, term: int) -> None:
-        """A snapshot up to this entry has replaced the log."""
+        """Note that a snapshot up to ``index`` and ``term`` has replaced the log."""
         self._runs = [Run(term, index)]
 
     @property
@@ -124,7 +126,7 @@ def _have_two_leaders(mine: Sequence[Run], theirs: Sequence[Run]) -> bool:
 
 
 def _until(runs: Sequence[Run], index: int) -> tuple[Run, ...]:
-    """Return what is known of the log up to ``index``."""
+    """Return the runs, truncated after the entry at ``index``."""
     return tuple(
         run if run.first_index < index else Run(run.term, run.first_index)
         for run in runs

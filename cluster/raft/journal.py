@@ -1,9 +1,9 @@
 """The log in memory, and which part of it is on disk. Implements PySyncObj's Journal.
 
 The library's own journal syncs nothing. Here each change becomes a record that waits
-for the log worker. ``mark`` counts the records that were made, ``synced_mark`` those
-that are on disk. `outbox` and `core` keep back what depends on a record until it is
-synced.
+for the log worker. ``mark`` counts the records that were made, and ``synced_mark``
+counts the records that are on disk. Messages and commits that depend on a record wait
+until it is synced (see `outbox` and `core`).
 """
 
 from typing import overload
@@ -24,7 +24,8 @@ from cluster.storage.records import (
 )
 from cluster.storage.snapshot_file import SnapshotMeta
 
-# The most entries that ``journal[start:]`` returns. The library reads the log that way.
+# The most entries that ``journal[start:]`` returns; longer slices are cut short. The
+# library reads the log with such slices.
 MAX_SLICE = 4096
 
 
@@ -49,7 +50,7 @@ class RaftJournal(Journal):
         commit_index: int,
         members: Members = NO_MEMBERS,
     ) -> None:
-        """``members`` is the newest list that is known to be committed."""
+        """``members`` is the newest member list that is known to be committed."""
         self.log = log
         self.member_lists = MemberLists(members, log)
         self.history = History(log)
@@ -64,7 +65,8 @@ class RaftJournal(Journal):
         self._term = term
         self._voted_for = voted_for
         last = log[-1][1] if log else 0
-        # The last entry that may be sent: usually the last one given to the log worker.
+        # The index of the last entry that may be sent to followers. Usually this is the
+        # last entry that was handed to the log worker for writing.
         self.handed_index = last
         self._commit_index = min(commit_index, last) if last else 1
         self._commit_written = self._commit_index
@@ -85,7 +87,7 @@ class RaftJournal(Journal):
 
     @property
     def reaches(self) -> HighWater:
-        """The term, and the end of the log, synced or not."""
+        """Our current term and our last log entry, whether synced or not."""
         _, last_index, last_term = self.log[-1]
         return HighWater(self._term, last_term, last_index)
 
@@ -125,7 +127,7 @@ class RaftJournal(Journal):
         return records, (self.mark, self.last_index, self._truncations)
 
     def synced(self, token: tuple[int, int, int]) -> None:
-        """The records taken with ``token`` are on disk."""
+        """Note that the records that ``take`` returned with ``token`` are on disk."""
         mark, last_index, truncations = token
         self.synced_mark = mark
         self._synced_bytes = self._taken_bytes
@@ -152,9 +154,10 @@ class RaftJournal(Journal):
     def write_commit(self) -> bool:
         """Queue a record of the commit index, and return True if one was queued.
 
-        None is needed if the index is unchanged, or if other records wait: their write
-        includes the commit index anyway. The index is saved so that a replica that
-        restarts without its peers knows which of its entries are committed.
+        No record is needed if the index is unchanged, or if other records are queued:
+        their write includes the commit index anyway. The index is saved so that a
+        replica that restarts without its peers knows which of its entries are
+        committed.
         """
         if self._commit_index == self._commit_written or self._pending:
             return False
@@ -177,7 +180,7 @@ class RaftJournal(Journal):
         self.history.extend_back(older, meta.index)
 
     def _forget_lists(self) -> None:
-        """Drop the lists of members in the log: the snapshot has the committed list."""
+        """Drop the log's uncommitted member lists; the snapshot has the valid list."""
         self.member_lists.cut(0)
 
     def _cut(self, last_kept: int) -> None:

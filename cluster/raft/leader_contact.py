@@ -1,6 +1,4 @@
-"""The leader as this replica knows it: which one, how long silent, and whether this
-replica has caught up.
-"""
+"""Tracks who leads, when it last contacted us, and whether we have caught up."""
 
 from collections.abc import Callable
 
@@ -36,7 +34,7 @@ class LeaderContact:
         self.has_leaders_log = False
         self.caught_up = False
         self._caught_up_s = 0.0
-        # The newest term that this replica led since its start.
+        # The newest term in which this process has been the leader; 0 if it never was.
         self.led_term = 0
         self._led_until_s: float | None = None
 
@@ -110,14 +108,17 @@ class LeaderContact:
         """Seconds since our log last reached a leader's commit index, or we led.
 
         A leader sends only a few MiB of entries to a replica that does not acknowledge
-        them, for example because its disk is full. After that the replica still hears
-        the leader, but its state grows stale.
+        them, for example because its disk is full. After that the replica still
+        receives the leader's heartbeats, but its state grows stale.
         """
         complete = (self._transport.complete_s, self._led_until_s)
         return self._age_s(max((c for c in complete if c is not None), default=None))
 
     def is_heard_since(self, at_s: float) -> bool:
-        """True if we heard a leader after ``at_s``, or as leader heard a majority."""
+        """True if a leader contacted us after ``at_s``.
+
+        On a leader: True if a majority has answered after ``at_s``.
+        """
         core = self._core
         if core.is_leader:
             return not core.quorum.voters or core.quorum.heard_s() > at_s

@@ -1,11 +1,11 @@
-"""PySyncObj: the only import of it, and the only use of its private members.
+"""The only module that imports PySyncObj and uses its private members.
 
-The rest of `cluster/raft` sees the library through plain names: its Raft core as
+The rest of `cluster/raft` uses the library through readable names: its Raft core as
 ``LibraryCore``, its clock and random numbers as ``now_s()`` and ``random_unit()``.
 
-The private names are those of one exact release. Another release, or `python -O`, which
-strips the library's checks, is refused at the start, so that it cannot fail unnoticed
-later.
+The private names are those of one exact release of PySyncObj. The replica refuses to
+start with another release, or under `python -O`, which strips the library's assertions.
+Otherwise the library could fail unnoticed later.
 """
 
 import _socket
@@ -47,10 +47,10 @@ LibraryCallback = Callable[[Any, int], None]
 # Where the answer to a proposal goes: to a callback, or to the follower that forwarded
 # the proposal, under its request id.
 ReplyTo = LibraryCallback | tuple[Node, int]
-# The key "type" says which other keys a message of the library has.
+# A message of the library is a dict. Its key "type" determines the other keys.
 LibraryMessage = dict[str, Any]
 
-# Private attributes that ``LibraryCore`` gives a plain name.
+# The library's private attributes that ``LibraryCore`` exposes as properties.
 ATTRIBUTES: set[str] = set()
 # The methods ("steps") of ``LibraryCore`` that a subclass may override. Each maps to
 # the private method of the library that the override replaces.
@@ -108,7 +108,7 @@ class NodeId(str, Node):
 
 
 class Nodes(dict[str, NodeId]):
-    """Nodes by id, made when they are first asked for."""
+    """Maps node ids to nodes, and creates each node on first access."""
 
     def __missing__(self, node_id: str) -> NodeId:
         node = self[node_id] = NodeId(node_id)
@@ -158,8 +158,8 @@ class LibraryCore(SyncObj):
     # True after a leader has asked this replica to take over.
     is_asked_to_lead: bool = _private("transferInProgress")
 
-    # The other voters, the members that do not vote yet, and the members to which
-    # messages can be sent.
+    # Three sets of peers: the other voters, the members that do not vote yet, and the
+    # members to which we have a connection.
     other_voters: set[NodeId] = _private("otherNodes")
     joining_members: set[NodeId] = _private("readonlyNodes")
     connected_members: set[NodeId] = _private("connectedNodes")
@@ -201,13 +201,13 @@ class LibraryCore(SyncObj):
         self._leader = None
 
     def state_changed(self, old: int, new: int) -> None:
-        """Must be called at each change of the state (``onStateChanged``)."""
+        """Update ``is_leader``. The library calls this as ``onStateChanged``."""
         self.is_leader = new == LEADER
 
     # -- steps of a tick, in the library's order
 
     def tick(self) -> None:
-        """Take all steps that are due."""
+        """Run one tick of the library: elections, applying, and sending."""
         self.doTick(0.0)
 
     def may_start_election(self) -> bool:

@@ -1,7 +1,7 @@
 """Writes the journal's records to the disk: one sync at a time, in the log worker.
 
-Records that arrive during a sync form the next one, so syncs cover more records as the
-load grows.
+Records that arrive during a sync are written together in the next sync, so syncs cover
+more records as the load grows.
 
 While the disk is full, or fails with another temporary error, the current sync stays
 unfinished, and `RetryingWorker` repeats it. Messages that need that sync keep waiting.
@@ -19,10 +19,11 @@ from cluster.storage.exhaustion import lacking
 from cluster.storage.retrying_worker import RetryingWorker
 from cluster.storage.wal import Wal
 
-# A disk that needs longer for a sync is slow.
+# A disk counts as slow if a sync takes longer than this.
 SLOW_SYNC_S = 0.1
-# Raft's times follow the time of a sync up to this bound. A slower disk could not
-# deliver a vote within ``Timing.vote_counts_s`` anyway.
+# Raft's timeouts are extended by the measured duration of a disk sync. That duration is
+# capped at this value, since a slower disk could not deliver a vote within
+# ``Timing.vote_counts_s`` anyway.
 MAX_FOLLOWED_S = 1.8
 
 
@@ -92,13 +93,14 @@ class LogWriter:
         return min(self.last_sync_s, MAX_FOLLOWED_S)
 
     def expected_s(self) -> float:
-        """Like ``usual_s``, but counts the sync under way if it is longer."""
+        """Like ``usual_s``, but use the running sync's duration if that is longer."""
         return min(max(self.last_sync_s, self.busy_s()), MAX_FOLLOWED_S)
 
     def rested_s(self, syncs: float) -> float:
-        """Return when a slow disk will have been idle for the time of so many syncs.
+        """Return the time at which a slow disk will have been idle long enough.
 
-        A disk that is not slow needs no rest.
+        ``syncs`` is the required idle time, as a multiple of the usual duration of a
+        sync. Returns 0.0 if the disk is not slow, so that the caller does not wait.
         """
         if self.last_sync_s <= SLOW_SYNC_S:
             return 0.0

@@ -1,16 +1,18 @@
-"""Where the other members are, remembered across restarts.
+"""Saves the addresses of the other members, so that they survive a restart.
 
-The members change while a replica runs, and its settings do not. So it writes down the
-address in each member's hello, and dials that address after its next start.
+Members can be added while a replica runs, but its settings do not change. So the
+replica saves the address in each member's hello, and dials that address after its next
+start.
 
-1. The file gives only places to dial. The log decides which replicas are members, and
-   the handshake proves who answers.
-2. If an operator has changed a member's address in the settings, the file's address is
-   dropped. So copies of the disks that run elsewhere do not dial the originals.
-3. The log worker writes the file. So it is on disk before the entries that a member
-   sends after its hello.
-4. If the file is missing, damaged, of another cluster or of a newer version, nothing is
-   remembered, and the settings must suffice.
+1. The file only provides addresses to dial. The log decides which replicas are members,
+   and the handshake proves the identity of the peer at an address.
+2. If an operator has changed a member's address in the settings, the saved address is
+   dropped. So replicas that run elsewhere on copies of the disks do not dial the
+   original replicas.
+3. The file is written by the same worker as the log. So a member's address is on disk
+   before any entry that the member sends after its hello.
+4. If the file is missing, damaged, of another cluster or of a newer version, only the
+   addresses in the settings are used.
 """
 
 from collections.abc import Iterable, Mapping
@@ -84,7 +86,7 @@ class MemberAddresses:
         self._surroundings = surroundings
         # True if the last write has failed.
         self._is_unsaved = False
-        # How many writes the worker has not finished.
+        # The number of submitted writes that the worker has not finished yet.
         self._writes = 0
 
     def dial(self) -> None:
@@ -97,7 +99,7 @@ class MemberAddresses:
                 links.hint(peer, one.reached)
 
     def save(self, cluster_id: str, members: Iterable[str]) -> None:
-        """Remember these members and no others. Writes only after a change."""
+        """Save the addresses of exactly these members, if anything has changed."""
         if not cluster_id:
             return
         reached = self._surroundings.links.peer_addresses()
@@ -123,8 +125,8 @@ class MemberAddresses:
         self._is_unsaved = False
 
     def _failed(self, error: BaseException) -> None:
-        # Not fatal: only the next start reads the file, and the settings may suffice
-        # then.
+        # Not fatal: the file is read only at the next start, and the addresses in the
+        # settings may be enough then.
         self._writes -= 1
         if not self._is_unsaved:
             event = "could not write down where the members are"

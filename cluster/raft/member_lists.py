@@ -28,7 +28,8 @@ class MemberLists:
         # True if there is only one voter.
         self.is_lone = len(committed.voters) == 1
         self.changed: Callable[[Members], None] = lambda _: None
-        # Lists in the log that are not known to be committed, by index.
+        # (log index, list) of each member list in the log that is not known to be
+        # committed.
         self._pending: list[tuple[int, Members]] = []
         for command, index, _ in entries:
             if command[:1] == MEMBERS:

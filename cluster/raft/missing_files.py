@@ -1,8 +1,8 @@
 """Notices that files of the log, or the snapshot, were deleted under a running replica.
 
-Writes to a deleted file succeed, so nothing else shows it before the next start fails.
-The replica goes on all the same: if the files of all replicas were deleted, their
-memory holds the only copy of the catalog.
+Writes to a deleted file succeed, so without this check the loss would show only when
+the next start fails. The replica keeps running despite the loss: if the files of all
+replicas were deleted, their memory holds the only copy of the catalog.
 """
 
 from collections.abc import Callable

@@ -1,18 +1,19 @@
-"""How far this replica's state is behind the leader's, as a time.
+"""Measures how far this replica's state is behind the leader's, as a time.
 
-Appends cannot show that. On a slow link megabytes of them are under way, so the commit
-index in each is as old as its entries. So a follower keeps asking the leader for its
-index, as for Raft's ReadIndex (dissertation, 6.4). Once it has applied the index in an
-answer, it has every write that was acknowledged before the question. Its *lag* is the
-time since the newest such question, by its own monotonic clock.
+Appends cannot show this lag. On a slow link, megabytes of appends are in transit, so
+the commit index in each append is as old as its entries. Instead, a follower keeps
+querying the leader for its commit index, as for Raft's ReadIndex (dissertation, 6.4).
+Once the follower has applied the index in an answer, it has every write that was
+acknowledged before it sent that query. Its *lag* is the time since it sent the newest
+such query, by its own monotonic clock.
 
-That is a time and not a number of entries, so a follower that keeps up is near at any
-rate of writes, also at none.
+A follower is *near* while its lag is small. The lag is a time and not a number of
+entries, so a follower that keeps up is near at any rate of writes, even without writes.
 
     near --(lag > near_s)--> late --(appends arrive, lag > lagging_s)--> lagging
     late, lagging --(lag <= near_s)--> near
 
-A replica that hears no leader is late, but does not begin to lag.
+A replica that gets no appends from a leader is late, but is not reported as lagging.
 """
 
 from collections import deque
@@ -110,7 +111,10 @@ class Nearness:
         return self.is_near()
 
     def tick(self, now_s: float) -> None:
-        """After catching up: keep asking, and note when a lag begins and ends."""
+        """Query the leader if due, and update ``is_lagging``.
+
+        Called only after the replica has caught up.
+        """
         is_near = self.is_near()
         periods = ASK_EVERY_PERIODS if is_near else 1
         self._ask(now_s, every_s=periods * self._timing.append_period_s)
@@ -126,9 +130,10 @@ class Nearness:
     def _hears_leader_late(self) -> bool:
         """True if appends have been arriving for a while, and the lag is still large.
 
-        We measure the lag by asking the leader for its index. After a long silence,
-        the old lag stands until the leader has answered again, and we have applied up
-        to that index. Reporting it at the first append would be a false alarm.
+        We measure the lag by asking the leader for its index. After a long silence, the
+        measured lag stays large until the leader has answered again, and we have
+        applied up to that index. Reporting that lag at the first append would be a
+        false alarm.
         """
         timing, heard_s = self._timing, self._transport.last_append_s
         if heard_s is None or self._complete_s is None:
@@ -170,7 +175,7 @@ class Nearness:
             self._keep(heard_s, self._transport.leader_commit)
 
     def on_query(self, peer: str, query: IndexQuery) -> None:
-        """As leader, name an index that includes every acknowledged write."""
+        """As leader, answer with an index that covers every acknowledged write."""
         core = self._core
         if core.is_leader and not core.unconfirmed_s():
             # A new leader does not know yet how much of its log is committed, so it

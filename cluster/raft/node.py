@@ -1,8 +1,9 @@
-"""Assembles the parts of one replica's Raft, and runs them in turns.
+"""Assembles the parts of one replica's Raft, and runs them on the event loop.
 
-Everything here runs on the event loop. A *turn* hands waiting records to the log
-worker, ticks the core, and hands over the records that the tick added. Proposals,
-frames and finished syncs ask for a turn; a timer asks for a turn when something is due.
+A *turn* is one pass of the node's work. It hands the queued records to the log worker,
+ticks the Raft core, and then hands the records that the tick has added to the log
+worker. Proposals, received frames and finished disk syncs schedule a turn. A timer
+schedules a turn when an election or a heartbeat is due.
 """
 
 import asyncio
@@ -48,17 +49,20 @@ HOUSEKEEPING_S = 1.0
 # A leader stops keeping old log entries for a follower that has not answered for this
 # long.
 FOLLOWER_GONE_S = 30.0
-# The timer's shortest wait: the loop's timers are no finer.
+# The timer's shortest wait. The event loop cannot time shorter intervals.
 MIN_WAIT_S = 0.001
 # The timer's longest wait: short enough to notice a hanging disk, and to send
 # keep-alives.
 MAX_WAIT_S = 0.05
-# After a slow sync, a leader waits for the commit, and then for the next batches of the
-# replicas that it has answered. These would otherwise just miss a sync, and each write
-# would take twice as long. Both waits are shares of the time of a sync.
+# A leader with a slow disk delays its next sync. It first waits for the synced entries
+# to commit (COMMIT_SYNCS), and then for the replicas that it has answered to send their
+# next batches (GATHER_SYNCS). Those batches would otherwise just miss the next sync,
+# and each write would take twice as long. Both waits are fractions of the duration of a
+# sync.
 COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
-# A slow disk syncs the commit index alone only after it was idle for the time of this
-# many syncs, since the next write would have to wait for that sync.
+# On a slow disk, a sync that only saves the commit index would delay the next real
+# write. So such a sync starts only after the disk has been idle for this many times the
+# duration of a sync.
 IDLE_SYNCS = 10
 
 
@@ -69,10 +73,10 @@ class NodeEvents(Protocol):
         """The leader or the term has changed."""
 
     def applied(self, index: int, entry: bytes | None) -> None:
-        """The state now reaches ``index``: by ``entry``, or else by a snapshot."""
+        """The state now reaches ``index``. ``entry`` is None after a snapshot."""
 
     def ticked(self) -> None:
-        """The node has finished a turn."""
+        """The node has finished one pass of its work (a turn)."""
 
 
 class RaftNode:
@@ -96,7 +100,8 @@ class RaftNode:
         self._loop = asyncio.get_running_loop()
         self._turn_asked = self.is_closed = False
         self._next_housekeeping_s = 0.0
-        # The newest commit index that this replica had as leader, and since when.
+        # (index, time): the newest commit index that this replica had as leader, and
+        # when it first saw that index.
         self._committed = (0, 0.0)
         self.elections_won = 0
         # The identity with which this replica enters a cluster, while that identity is
@@ -298,7 +303,7 @@ class RaftNode:
     # -- running
 
     def start(self) -> None:
-        """Dial the members, and start the timer that schedules turns."""
+        """Dial the members, and start the timer that drives the node."""
         self.gateway.follow_members()
         self.addresses.dial()
         self._on_timer()
@@ -330,23 +335,23 @@ class RaftNode:
         self._timer.set(due_s, now_s=now)
 
     def wake(self) -> None:
-        """Schedule a turn on the event loop, unless one is scheduled already."""
+        """Schedule a turn (one pass of the node's work), unless one is scheduled."""
         if not self._turn_asked and not self.is_closed:
             self._turn_asked = True
             self._loop.call_soon(self._guarded_turn)
 
     def wake_if_due(self) -> None:
-        """Schedule a turn if a turn would have work to do."""
+        """Like ``wake``, but only if the node has work to do."""
         if not self._turn_asked and self._has_work():
             self.wake()
 
     def _has_work(self) -> bool:
-        """True if a turn would commit, apply, write or report something now.
+        """True if the node has something to commit, apply, write or report now.
 
         Also true during a leadership transfer. The transfer can start only at a moment
         when a peer has our whole log, and we must not miss that moment.
 
-        This check takes about a tenth of the time of a turn.
+        This check takes about a tenth of the time of a full pass (``_turn``).
         """
         return (
             self._has_entries_to_commit()
@@ -414,8 +419,10 @@ class RaftNode:
             writer.busy_s() > SLOW_SYNC_S
             and journal.handed_index == journal.durable_index
         ):
-            # A slow sync without entries holds up new entries. Send them now, or the
-            # followers would see an idle leader, and their lease clocks would run.
+            # New entries are normally sent once the log worker has them, but the worker
+            # is busy with a slow sync that contains no entries. Send the new entries
+            # now. Otherwise the followers would think that the leader is idle, and
+            # would keep their lease clocks running while writes are stalled.
             journal.handed_index = journal.last_index
 
     def _is_gathering(self) -> bool:
@@ -438,7 +445,7 @@ class RaftNode:
     def _apply_entry(self, index: int, entry: bytes) -> BatchResult | None:
         try:
             result = self.ledger.apply(index, entry)
-        except BaseException as error:  # unknown command, or no memory
+        except BaseException as error:  # An unknown command, or out of memory.
             text = f"{type(error).__name__}: {error}"
             self._fatal(f"entry {index} cannot be applied: {text}")
         lists = self.journal.member_lists
@@ -468,8 +475,8 @@ class RaftNode:
             self._report("became leader", {"term": self.core.term})
 
     def _send_question(self, peer: str, message: Message) -> bool:
-        # Check the peer's version before sending answers, too: the peer may have
-        # restarted with an older version.
+        # Check the peer's version for answers as well as for questions: the peer may
+        # have restarted with an older version since it asked.
         said = self.peers.find(peer).hello
         knows = said is not None and said.knows_questions
         return knows and self.gateway.put(peer, message)
@@ -574,7 +581,7 @@ class RaftNode:
         await self.writer.wait_synced(unless_refused=True)
 
     def close(self) -> None:
-        """Stop taking turns, and cancel snapshot transfers and other pending work."""
+        """Stop the node, and cancel snapshot transfers and other pending work."""
         self.is_closed = True
         self._timer.stop()
         self.sender.stop_all()
@@ -595,7 +602,7 @@ class Timer:
         self._rings_at_s = 0.0
 
     def set(self, due_s: float, *, now_s: float) -> None:
-        """Ring at ``due_s``, but within MAX_WAIT_S."""
+        """Call ``ring`` at ``due_s``, or after MAX_WAIT_S if that is earlier."""
         self.stop()
         wait_s = min(max(due_s - now_s, MIN_WAIT_S), MAX_WAIT_S)
         self._rings_at_s = now_s + wait_s

@@ -1,16 +1,16 @@
 """Holds back outgoing messages until what they promise is on this replica's disk.
 
-1. Votes, terms and acks wait until every record is synced that the journal had when the
-   message was made.
-2. Appends leave at once, so that the followers' syncs overlap with the leader's own.
-3. If there is only one voter, its appends wait as well. With more voters, a majority
-   has synced the leader's term, and syncs each entry before it is committed. Here all
-   of that depends on the leader's disk alone.
-4. While an ack waits for a slow sync, a copy that acknowledges nothing leaves at once.
-   It tells a leader of any release that this follower is alive.
+1. A vote, a term or an ack is sent only after all records are synced that the journal
+   had when the message was made.
+2. Appends are sent at once, so that the followers' syncs overlap with the leader's own.
+3. If there is only one voter, its appends also wait for the sync. With more voters, a
+   majority has synced the leader's term, and syncs each entry before it is committed.
+   With one voter, both guarantees depend on the leader's disk alone.
+4. While an ack waits for a slow sync, a copy that acknowledges nothing is sent at once.
+   This copy tells the leader, whatever its release, that this follower is alive.
 
-The messages of one tick are sent at its end, so that entries can replace an empty
-append before them.
+The messages of one tick are sent at the end of the tick, so that an append with entries
+can replace an earlier empty append to the same peer.
 """
 
 from collections import deque
@@ -36,11 +36,15 @@ MAX_HELD = 10_000
 
 
 class Outbox:
-    """Messages on their way to ``put(peer, message)``, in order per peer."""
+    """Passes messages to ``put(peer, message)`` when they may be sent.
 
-    # The node sets these two. The first is true while a sync is slow but does not hang.
+    The messages that wait for a disk sync keep their order.
+    """
+
+    # Returns True while a disk sync is slow but does not hang. `RaftNode` sets this
+    # callback and the next.
     is_sync_slow: Callable[[], bool] = staticmethod(lambda: False)
-    # Called with the term just before a request for votes leaves.
+    # Called with the term just before a vote request is sent.
     on_vote_request: Callable[[int], None] = staticmethod(lambda _: None)
 
     def __init__(
@@ -77,7 +81,7 @@ class Outbox:
     def send_when_synced(self, peer: str, message: Message) -> bool:
         """Send once every record that is in the journal now is on disk.
 
-        A message that promises nothing about the disk leaves at once.
+        A message that promises nothing about the disk is sent at once.
         """
         mark = self._journal.mark
         if type(message) in _PROMISE_NOTHING and not self._is_lone:
@@ -93,7 +97,7 @@ class Outbox:
         return True
 
     def forget(self, peer: str) -> None:
-        """Drop the held messages for a peer whose process has ended.
+        """Drop the queued messages for a peer whose process has ended.
 
         The peer's next process may run an older version that does not understand them.
         """

@@ -1,4 +1,4 @@
-"""What this replica knows of its peers: their hellos, and when each was last heard."""
+"""This replica's view of its peers: their hellos, health, and last contact."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,11 +12,11 @@ REPORT_EVERY_S = 60.0
 # The most refused handshakes to remember. A limit is needed because the connecting side
 # chooses the node id under which a refusal is stored.
 MAX_REPORTED = 1_000
-# A refusal is shown for this long. That is enough, since a refused replica dials again
-# every second.
+# A refused handshake is shown in the status for this long. That is enough, since a
+# refused replica dials again every second.
 REFUSAL_COUNTS_S = 2.5
-# A peer that was heard within this time is alive; another process with its id is
-# refused.
+# A peer counts as alive if it has sent a frame within this time. While it is alive,
+# another process with the same node id is refused.
 LIVE_S = 2.0
 # A peer's health report is shown for this long. The peer sends one each second.
 CONDITION_COUNTS_S = 5.0
@@ -31,9 +31,11 @@ class Peer:
     heard_s: float | None = None
     applied_index: int | None = None
     schema: int = 0
-    # The code with which the peer refused our last hello; else empty.
+    # The reason code with which the peer refused our last hello; empty if it accepted
+    # the hello.
     refused_us: str = ""
-    # Term and index of the last entry in its log; None from older versions.
+    # Term and index of the last entry in the peer's log. None if the peer's version is
+    # too old to report them.
     log_end: tuple[int, int] | None = None
     condition: Condition | None = None
     # True if the peer reported that it lags the leader by at most ``Timing.near_s``.
@@ -43,10 +45,10 @@ class Peer:
 
 
 class Peers:
-    """All other members by id, and other replicas that were accepted.
+    """The other members, and any non-members whose hello we accepted, by id.
 
-    Invariant: a peer's ``hello`` comes from its present process. Frames of another
-    incarnation are ignored.
+    Invariant: a peer's ``hello`` comes from its present process (its incarnation).
+    Frames from an earlier process of that peer are ignored.
     """
 
     def __init__(
@@ -67,11 +69,13 @@ class Peers:
         self._contradicts = contradicts
         self._report = report
         self._reported: dict[tuple[str, str, str], float] = {}
-        # The last refusal and its time, by id. Includes replicas that are no members.
+        # Maps a node id to the reason and time of its last refused handshake. Includes
+        # replicas that are not members.
         self._refusals: dict[str, tuple[str, float]] = {}
         # Hellos refused, for the metrics.
         self.refused = 0
-        # Frames from before a peer's restart, which were dropped, for the metrics.
+        # Counts the frames that were dropped because they were sent before a peer's
+        # restart, for the metrics.
         self.stale_frames = 0
 
     def __getitem__(self, peer: str) -> Peer:
@@ -94,7 +98,7 @@ class Peers:
     def judge(
         self, me: Identity, min_schema: int, peer: str, data: bytes
     ) -> str | None:
-        """Keep a peer's hello, or return the code of the reason to refuse it."""
+        """Store a peer's hello and return None, or return the code of a refusal."""
         hello = decode(data)
         reason = refusal(me, min_schema, peer, hello)
         if reason is None and hello is not None and me.cluster_id == hello.cluster_id:
@@ -135,7 +139,7 @@ class Peers:
         return None
 
     def report_refusal(self, event: str, peer: str, reason: str) -> None:
-        """Report a refusal, but each one only once in REPORT_EVERY_S."""
+        """Log a refused handshake, but the same one at most once per REPORT_EVERY_S."""
         now_s = self._now_s()
         key = (event, peer, reason)
         if len(self._reported) >= MAX_REPORTED:
@@ -200,26 +204,26 @@ class Peers:
         )
 
     def addresses_of(self, peer: str) -> list[str]:
-        """Return where the other peers reached ``peer``, by their hellos."""
+        """Return the addresses of ``peer`` that other peers gave in their hellos."""
         hellos = (one.hello for one in self._peers.values() if one.hello is not None)
         return [h.peer_addresses[peer] for h in hellos if peer in h.peer_addresses]
 
     def refusals(self) -> dict[str, str]:
-        """The codes with which peers refuse us, by id."""
+        """Map each member that refuses our hello to its reason code."""
         return {n: p.refused_us for n, p in self._of_members() if p.refused_us}
 
     def with_other_history(self) -> list[str]:
         """Sorted ids of the replicas whose acknowledged writes conflict with ours.
 
-        Includes replicas that are no members: our list may be from an old image of the
-        disk.
+        Includes replicas that are not in our member list, since that list may come from
+        an old image of the disk.
         """
         recent = {peer: self.refusal_of(peer) for peer in self._refusals}
         codes = recent.items() | self.refusals().items()
         return sorted({peer for peer, code in codes if code == OTHER_HISTORY})
 
     def non_members(self) -> tuple[str, ...]:
-        """Sorted ids of the replicas that were just refused for being no members."""
+        """Sorted ids of the replicas that were recently refused as non-members."""
         others = sorted(self._refusals.keys() - self.members)
         return tuple(p for p in others if self.refusal_of(p) in (NOT_A_MEMBER, REMOVED))
 
@@ -228,7 +232,7 @@ class Peers:
         return sorted(self.members - self.connected())
 
     def silent_for(self, span_s: float) -> list[str]:
-        """Return the connected members that were not heard within this time, sorted."""
+        """Return the connected members that were silent for ``span_s``, sorted."""
         since_s = self._now_s() - span_s
         return sorted(
             name

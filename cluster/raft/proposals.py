@@ -41,8 +41,10 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
 
     def on_library(result: BatchResult | None, reason: int) -> None:
         if reason == FAIL_REASON.SUCCESS and not node.leader_contact.caught_up:
-            # A replica that answers a write must serve reads, too. An old proposal does
-            # not prove that it has caught up, so the batcher has to propose again.
+            # A replica that acknowledges a write must also be ready to serve reads.
+            # Applying a recent proposal proves that this replica has caught up, but
+            # applying an old proposal does not. In that case, make the batcher propose
+            # the batch again.
             if now_s() > fresh_until_s:
                 reason = FAIL_REASON.UNKNOWN_OUTCOME
             else:

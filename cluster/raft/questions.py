@@ -1,7 +1,8 @@
 """Sends the application's questions to other replicas, without a leader or the log.
 
-Questions and answers are opaque bytes, and are never repeated. They share the links
-with Raft, so their size and their number are bounded.
+A question is a request to one replica, as in an RPC. Questions and answers are opaque
+bytes, and are never resent. They share the links with Raft, so their size and their
+number are bounded.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ MAX_ASKING = 4
 # The most questions from all peers that are handled at once. Further questions get no
 # answer.
 MAX_ANSWERING = 128
-# A handler is cancelled after this time.
+# A handler that has not answered a question within this time is cancelled.
 ANSWER_WITHIN_S = 10.0
 
 Handler = Callable[[bytes], Awaitable[bytes]]
@@ -71,7 +72,7 @@ class Questions:
         return None
 
     def forget(self, peer: str) -> None:
-        """End the waits for a peer whose connection has ended."""
+        """Give up the open questions to a peer whose connection has ended."""
         self._turns.pop(peer, None)
         for asked, number in tuple(self._asked):
             if asked == peer:
@@ -84,7 +85,7 @@ class Questions:
             waiting.set_result(answer.body)
 
     def on_question(self, peer: str, question: Question) -> None:
-        """Answer in a task, as a handler may wait."""
+        """Answer a peer's question in a new task, since the handler may wait."""
 
         async def answer() -> None:
             self._send(peer, Answer(question.number, await self._handle(question)))

@@ -1,7 +1,7 @@
-"""Majorities, and the library's tables of members, which follow the lists in the log.
+"""Counts majorities, and keeps PySyncObj's member tables in step with the log.
 
-The library's own changes of members are not used: it takes them from any sender, and
-forgets them at a restart.
+We do not use the library's own membership changes, because it accepts them from any
+sender, and forgets them at a restart.
 """
 
 from cluster.members import Members
@@ -16,11 +16,12 @@ class Quorum:
     """
 
     def __init__(self, core: LibraryCore, node_id: str, members: Members) -> None:
-        # The members that get the log, in a fixed order (the library has a set).
+        # The other members, to which a leader sends its log. They are in a fixed order,
+        # unlike in the library's set.
         self.followers: tuple[NodeId, ...] = ()
         # The followers that count for a majority.
         self.voters: tuple[NodeId, ...] = ()
-        # True if this replica votes itself.
+        # True if this replica is a voter.
         self.is_voter = False
         self._core = core
         self._node_id = node_id
@@ -30,13 +31,13 @@ class Quorum:
         """Switch to this member list.
 
         A leader still sends the log to a removed member until ``let_go``, so that the
-        member learns of its removal, and what became of its last proposals.
+        member learns of its removal and of the outcome of its last proposals.
         """
         leaving = {*self.followers} if self._core.is_leader else set()
         self._follow(members, leaving)
 
     def let_go(self, members: Members) -> None:
-        """Send nothing more to removed members."""
+        """Stop sending the log to replicas that are no longer in ``members``."""
         if len(self.followers) >= len(members.ids):
             self._follow(members, set())
 
@@ -72,7 +73,7 @@ class Quorum:
         return matched[-self._needed]
 
     def heard_s(self) -> float:
-        """Return when a majority had last answered this leader (the library's time)."""
+        """Return when a majority last answered this leader, on the library's clock."""
         answered = self._core.answered_s
         heard = sorted([answered.get(node, 0.0) for node in self.voters], reverse=True)
         return heard[self._needed - 1] if heard else 0.0

@@ -1,18 +1,20 @@
 """Finds the index that a linearizable read must wait for, without a write to the log.
 
-This is ReadIndex (Raft dissertation, 6.4), except that the reading replica collects the
-majority itself. So a follower needs one round trip, too. A round succeeds if, after it
-has begun:
+This is ReadIndex (Raft dissertation, 6.4), except that the reading replica itself
+collects the confirmations of a majority. So a follower needs only one round trip, like
+the leader. One such collection is called a round. A round succeeds if all of the
+following are confirmed after it has begun:
 
-1. the leader of this replica's term names its commit index, and has applied an entry of
-   its own term, so that index covers all earlier terms;
-2. a majority of the voters, the leader and this replica among them, is still in that
-   term. So no later leader had acknowledged a write when the round began;
-3. all of them have the same list of members, and no change of it is under way.
+1. The leader of this replica's term reports its commit index. The leader has applied an
+   entry of its own term, so that index covers all earlier terms.
+2. A majority of the voters, including the leader and this replica, is still in that
+   term. This proves that no later leader had acknowledged a write when the round began.
+3. All these voters have the same member list, and no change of the list is under way.
 
-A replica that may have forgotten a vote, because its disk was lost or went back in
-time, neither asks nor answers. No clock is involved. A round may never end, so the
-caller needs a deadline, and then falls back to a barrier in the log.
+A replica that may have forgotten a vote, because its disk was lost or restored from an
+old image, neither sends nor answers these queries. No clock is involved. A round may
+never end, so the caller needs a deadline, after which it falls back to writing a
+barrier entry to the log.
 """
 
 import asyncio
@@ -39,7 +41,7 @@ class _Round:
 
 
 class ReadIndex:
-    """Runs ReadIndex rounds for this replica's reads, and answers those of peers."""
+    """Runs the ReadIndex protocol for our reads, and answers peers' queries."""
 
     def __init__(
         self,
@@ -51,7 +53,7 @@ class ReadIndex:
         knows_its_votes: Callable[[], bool],
         first_number: int,
     ) -> None:
-        """Rounds are numbered after ``first_number``, which must be random.
+        """Queries are numbered after ``first_number``, which must be random.
 
         That way we ignore late answers to queries from before our last restart.
         """
@@ -64,10 +66,10 @@ class ReadIndex:
         self._rounds: dict[int, _Round] = {}
 
     def begin(self) -> asyncio.Future[int] | None:
-        """Begin a round, and return a future of the index that the read must wait for.
+        """Query the voters; return a future of the index that a read must wait for.
 
-        The caller cancels the future to abandon the round. Returns None if no round can
-        succeed now.
+        The caller cancels the future to abandon the query. Returns None if the query
+        cannot succeed now.
         """
         core, index = self._core, self._own_index()
         voters = [str(voter) for voter in core.quorum.voters]
@@ -92,7 +94,7 @@ class ReadIndex:
         return answer
 
     def on_query(self, peer: str, query: ReadQuery) -> None:
-        """Tell the present term, and as leader the commit index."""
+        """Answer with our current term and, if we lead, with the commit index."""
         if self._counts():
             term, epoch = self._core.term, self._lists.present.epoch
             self._send(peer, ReadAnswer(query.number, term, epoch, self._own_index()))

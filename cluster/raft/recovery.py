@@ -1,9 +1,9 @@
-"""The start of a replica: journal, identity and state as the disk holds them.
+"""Restores a replica's journal, identity and state from its disk at startup.
 
 The newest snapshot and the log must agree. If the log has the snapshot's last entry, in
-the same term, all later entries stay. If not, the log is older than the snapshot, since
-a crash came between the snapshot's rename and the Reset record. The log then begins
-again at the snapshot.
+the same term, all later entries are kept. If not, the log is older than the snapshot,
+because the process crashed after it had renamed the snapshot file and before it wrote
+the Reset record. The log is then discarded, and begins again at the snapshot.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ class Recovery:
     remembered: Remembered | None = None
     # True if ``remembered`` is None because the high-water file is damaged.
     has_damaged_marks: bool = False
-    # Where the other members were before this start.
+    # The saved addresses of the other members, by node id.
     addresses: dict[str, MemberAddress] = field(default_factory=dict)
 
     @property

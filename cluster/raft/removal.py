@@ -1,10 +1,10 @@
 """What a replica does after it was removed from the cluster.
 
     member --a peer or its own log says so--> removed --STOPS_AFTER_S--> stops
-    removed --hears a leader--> member
+    removed --a leader contacts it--> member
 
-No member sends a removed replica anything, so all it can still do is to answer reads
-from memory. It does that until load balancers send their clients to other replicas.
+No member sends anything to a removed replica, so it can only answer reads from memory.
+It keeps answering them until load balancers have moved its clients to other replicas.
 """
 
 from collections.abc import Callable
@@ -33,7 +33,7 @@ class Removal:
         report: Report,
         wake: Callable[[], None],
     ) -> None:
-        """``is_listed()`` is false if our own log says that we are no member.
+        """``is_listed()`` is false if our own log says that we are not a member.
 
         ``retire(reason)`` stops this replica; it is called once.
         """
@@ -51,7 +51,7 @@ class Removal:
         """True from the moment at which this replica learns of its removal.
 
         The peer that reported the removal may not know yet that this replica was added
-        again. So hearing a leader afterwards cancels the removal.
+        again. So a later message from a leader cancels the removal.
         """
         if not self._is_listed():
             return True
@@ -64,7 +64,7 @@ class Removal:
         return since_s is not None and library.now_s() - since_s > seconds
 
     def notified(self) -> None:
-        """A peer said that this replica is no member."""
+        """Note that a peer has reported that this replica is not a member."""
         if self._since_s is None or not self.is_removed:
             self._begin()
 
@@ -77,8 +77,8 @@ class Removal:
     def check(self, now_s: float) -> None:
         """Stop this replica once its clients had time to go elsewhere.
 
-        The replica keeps running while a leader sends it appends: it was then added
-        again, and its own log will soon say so.
+        The replica keeps running while a leader sends it appends. Such appends mean
+        that the replica was added again, which its own log will soon confirm.
         """
         if not self.is_removed:
             self._since_s = None

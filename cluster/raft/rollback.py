@@ -1,41 +1,46 @@
-"""What a replica does after its disk went back in time.
+"""What a replica does after its disk was restored from an old image.
 
     member --a peer remembers more of our log than we have--> behind
-    behind --one of each majority was heard--> following
+    behind --a member of every majority has sent its term--> following
     following --has caught up with a leader, and our log is as long again--> member
 
-A disk that was restored from an old image lacks entries that its replica acknowledged,
-and votes that it gave. So it could be part of a majority that lacks acknowledged
-writes. Its peers tell it in their hellos how far its log once reached (`high_water`).
-No majority can count the replica without such a hello, so nothing of this needs to be
-on disk.
+Such a disk lacks entries that its replica has acknowledged, and votes that it has cast.
+The replica could therefore be part of a majority that lacks acknowledged writes. Its
+peers tell it in their hellos how far its log once reached (see `high_water`). The
+replica cannot be part of a majority before it has received such a hello, so it need not
+store the states above on disk.
 
-1. While it is behind, it takes part in nothing. First it hears the term of one member
-   of each majority, ``vote_counts_s`` after its start or later. It adopts the newest
-   term, and treats its vote in that term as given. So it follows no leader that it once
-   helped to replace, and gives no vote twice. (The same rules, for an empty disk, are 3
-   and 4 of `founding`.)
-2. Then it follows a leader, but neither votes nor campaigns until it has caught up. The
-   others are a majority only with a log that has all acknowledged writes.
-3. Exception: it votes for a replica, and campaigns itself, if all other voters are
-   connected and no log is newer than the candidate's. Then nothing is lost that still
-   exists on any disk. So a cluster in which most disks were restored heals by itself,
-   and the newest log wins.
-4. Two replicas that were restored and start together could elect a leader before the
-   third, which knows better, has greeted them. So a replica that has just started takes
-   part in no election until all members have greeted it, or GREETING_TIMEOUTS election
-   timeouts are over.
-5. No replica votes for a candidate that lacks an entry of which a peer's hello said
-   that it is committed. Without restored disks a majority has that entry, so this rule
-   costs nothing. With restored disks, the rule protects what the marks do not cover.
-6. A replica that has caught up since its start has the log of a majority. It ignores
-   older marks: if its log was once longer, two histories exist (see `history`).
-7. A leader steps down if a peer has more entries of the leader's own term. A restored
-   majority has elected this leader for a term that had a leader before. Nothing was
-   written since, or `history` would have refused the peer. So the peer's log may win.
+1. A replica that is behind takes no part in Raft. It first waits until
+   ``vote_counts_s`` after its start, and then collects the terms of at least one member
+   of every majority. It adopts the newest of these terms, and acts as if it had already
+   voted in that term. As a result, it never follows a leader that it once helped to
+   replace, and never votes twice. (Rules 3 and 4 in `founding` do the same for an empty
+   disk.)
+2. The replica then follows a leader, but neither votes nor campaigns until it has
+   caught up. The other replicas can form a majority without it only if one of their
+   logs has all acknowledged writes.
+3. There is one exception to rule 2. The replica may vote or campaign if all other
+   voters are connected, and no log is newer than the candidate's. Then no entry is lost
+   that still exists on any disk. This lets a cluster in which most disks were restored
+   recover by itself, with the newest log.
+4. Two restored replicas that start together could elect a leader before the third
+   replica has told them how far their logs once reached. So a replica that has just
+   started takes no part in elections until it has a hello from every member, or
+   GREETING_TIMEOUTS election timeouts have passed.
+5. If a peer's hello says that an entry is committed, no replica votes for a candidate
+   that lacks this entry. Without restored disks a majority has that entry, so this rule
+   costs nothing. With restored disks, it protects entries that the high-water marks do
+   not cover.
+6. A replica that has caught up since its start has the same log as a majority, and
+   ignores high-water marks from then on. If its log was once longer, the cluster has
+   two conflicting histories (see `history`).
+7. A leader steps down if a peer has more entries of the leader's own term. This means
+   that a restored majority has elected this leader for a term that already had a
+   leader. Nothing was written since that election, or `history` would have refused the
+   peer. So the peer's log may safely replace the leader's.
 
-A peer knows the marks of a moment ago: what a follower promised in the last second
-before its loss may be known only to its leader.
+High-water marks lag by up to a second. Only the leader may know what a follower
+acknowledged in the last second before its disk was lost.
 """
 
 from collections.abc import Callable
@@ -79,9 +84,9 @@ class Rollback:
         # How far our log once reached, according to the peers. None unless our disk has
         # lost part of that log.
         self._lost: HighWater | None = None
-        # The Raft term of each peer that we have heard from since we found that our
-        # disk has lost data. We follow no leader until we have heard from so many peers
-        # that every possible majority includes one of them.
+        # Maps each peer to the Raft term that it has reported since we found that our
+        # disk has lost data. We follow no leader until every possible majority includes
+        # one of these peers.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
@@ -140,7 +145,7 @@ class Rollback:
             core.step_down()
 
     def heard(self, peer: str, term: int) -> None:
-        """A member of our cluster is in ``term`` now."""
+        """Note that the member ``peer`` reports ``term`` as its current term."""
         if self.is_deaf and library.now_s() >= self._hears_from_s:
             self._terms[peer] = term
             self._follow_if_safe()
@@ -170,13 +175,13 @@ class Rollback:
     # -- elections
 
     def may_campaign(self) -> bool:
-        """True if this replica may seek the lead."""
+        """True if this replica may start an election."""
         return self.may_vote(self._journal.reaches.end)
 
     def may_vote(self, candidate_end: tuple[int, int]) -> bool:
         """True if we may vote for a candidate whose log ends at this (term, index)."""
         if not self._core.quorum.voters:
-            return True  # no other replica could elect a leader
+            return True  # We are the only voter.
         if candidate_end < self._committed_end:
             return False
         if self._lost is None:

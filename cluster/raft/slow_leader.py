@@ -1,11 +1,12 @@
-"""Lets a leader hand over if its disk alone makes the writes slow.
+"""Transfers the leadership if the leader's own disk is what makes writes slow.
 
-Each write waits for the leader's sync. The followers sync the same entries at the same
-time, so their acks show how their disks compare, whatever their release.
+Each write waits for the leader's disk sync. The followers sync the same entries at the
+same time, so the timing of their acks shows how their disks compare with the leader's.
+This works with followers of every release.
 
-The leader hands over only if the followers that are much faster form a majority without
-it. Otherwise the successor would wait for a slow disk, too. The successor finds no such
-majority, so the lead does not come back.
+The leader hands over only if the much faster followers form a majority without it.
+Otherwise the successor would also have to wait for a slow disk. The successor will not
+find a majority that is much faster than itself, so the leadership does not move back.
 """
 
 from collections.abc import Callable
@@ -17,16 +18,19 @@ from cluster.raft.journal import RaftJournal
 from cluster.raft.log_writer import SLOW_SYNC_S, LogWriter
 from cluster.raft.transport import RaftTransport
 
-# A follower is much faster if its ack arrives within this share of our sync.
+# A follower counts as much faster than the leader if its ack arrives within this
+# fraction of the duration of the leader's own sync.
 FASTER_SHARE = 1 / 3
-# So many syncs in a row must be slow. A disk that only stutters keeps the lead.
+# The leader hands over only after this many slow syncs in a row, so that a brief stall
+# of its disk does not cost it the leadership.
 SLOW_IN_A_ROW = 8
-# A replica hands over at most once in this time, in case leading is what slows it down.
+# A replica hands over at most once in this time. The load of being the leader may be
+# what slows its disk, and the leadership would then keep moving.
 AGAIN_AFTER_S = 300.0
 
 
 class SlowLeader:
-    """Compares each sync of a leader with those of its followers."""
+    """Compares the duration of each of the leader's syncs with its followers'."""
 
     def __init__(
         self,
@@ -38,7 +42,7 @@ class SlowLeader:
         leave: Callable[[tuple[str, ...]], None],
         report: Report,
     ) -> None:
-        """``leave(successors)`` begins to hand the lead over to one of these."""
+        """``leave(successors)`` starts a leadership transfer to one of these peers."""
         self._core = core
         self._journal = journal
         self._writer = writer
@@ -50,9 +54,12 @@ class SlowLeader:
         self._again_from_s = 0.0
 
     def on_synced(self) -> None:
-        """Judge the sync that has just ended, before the held acks are counted."""
+        """Compare the sync that has just ended with the followers' acks.
+
+        Call this before ``RaftTransport.on_synced``, which consumes those acks.
+        """
         if self._journal.durable_index == self._synced_index:
-            return  # It had no entries, so there is nothing to compare.
+            return  # The sync wrote no entries, so there is nothing to compare.
         self._synced_index = self._journal.durable_index
         now_s, took_s = library.now_s(), self._writer.last_sync_s
         successors = self._faster_majority(now_s, took_s)
@@ -62,12 +69,13 @@ class SlowLeader:
         self._again_from_s = now_s + AGAIN_AFTER_S
         fields: dict[str, object] = {"sync_ms": round(took_s * 1000)}
         self._report("this disk is slow, so the leader hands over", fields)
-        # Under load, no follower would ever be known to have the whole log.
+        # Pause new entries, since a successor needs our whole log. Under load, no
+        # follower would otherwise ever acknowledge our newest entry.
         self._core.hold_proposals(2 * self._writer.expected_s())
         self._leave(successors)
 
     def _faster_majority(self, now_s: float, took_s: float) -> tuple[str, ...]:
-        """Return the much faster voters if they are a majority, else none."""
+        """Return the much faster voters if they form a majority, else ``()``."""
         if took_s <= SLOW_SYNC_S or not self._core.is_leader:
             return ()
         voters = self._core.quorum.voters

@@ -1,17 +1,17 @@
-"""The follower's side of a snapshot transfer: pieces become a verified file, which is
-then installed.
+"""The follower's side of a snapshot transfer.
 
-There is at most one transfer; a newer offer replaces it. Files are written in the bulk
-worker only. Wrong data from a peer ends the transfer, and an error of the disk ends
-this process.
+The received pieces are written to a file, which is verified and then installed. There
+is at most one transfer; a newer offer replaces it. Files are written in the bulk worker
+only. Wrong data from a peer ends the transfer, and a disk error ends this process.
 
-The sender repeats nothing: without an ack it waits for SILENCE_S, and then offers
-again. Two rules avoid that wait:
+The sender never resends a piece. Without an ack it waits for SILENCE_S, and then offers
+the snapshot again. Two rules avoid that wait:
 
 1. An offer can arrive while our own link to the sender is down. The last ack that could
-   not be sent goes out when the link is up.
-2. After a repeated offer the sender may start again or go on, and we cannot tell which.
-   So the file stays, and pieces that it already has are acknowledged again.
+   not be sent is sent when the link is up again.
+2. After a repeated offer, the sender may either restart or continue the transfer, and
+   we cannot tell which. So we keep the partial file, and acknowledge duplicate pieces
+   again.
 """
 
 from collections.abc import Callable

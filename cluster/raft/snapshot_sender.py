@@ -1,8 +1,9 @@
-"""The leader's side of a snapshot transfer: acknowledged pieces, beside the appends.
+"""The leader's side of a snapshot transfer, with flow control.
 
-The library would send a snapshot inside its appends, as fast as it can read, while the
-commit index moves. Here the leader offers a snapshot, the follower accepts, and at most
-WINDOW pieces are under way. Files are read in the bulk worker only.
+PySyncObj would send a snapshot inside its appends, as fast as it can read the file,
+while the commit index keeps advancing. Here the snapshot has its own messages: the
+leader offers it, the follower accepts, and at most WINDOW pieces are unacknowledged at
+a time. Files are read in the bulk worker only.
 """
 
 from collections.abc import Callable
@@ -29,7 +30,7 @@ class _Outgoing:
 
 
 class SnapshotSender:
-    """At most one transfer per peer."""
+    """Sends snapshots to followers, with at most one transfer per peer."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class SnapshotSender:
         return accepted + offered
 
     def offer(self, peer: str, meta: SnapshotMeta, term: int) -> None:
-        """Offer the snapshot, unless one is already under way."""
+        """Offer the snapshot to ``peer``, unless a transfer to it is under way."""
         if self.is_receiving(peer):
             return
         try:

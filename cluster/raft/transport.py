@@ -50,7 +50,7 @@ class RaftTransport(Transport):
     ) -> None:
         super().__init__(None, None, [])
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
-        # When the last append of a leader came (the library's time).
+        # When the last append from a leader arrived, on the library's clock.
         self.last_append_s: float | None = None
         # When we last got an append whose commit index our log had reached.
         self.complete_s: float | None = None
@@ -68,7 +68,8 @@ class RaftTransport(Transport):
         self._appends = appends
         self._request_base = request_base
         self._held_acks: dict[str, Ack] = {}
-        # When each follower first acknowledged the index of its held ack.
+        # Maps each follower to the time at which its ack in ``_held_acks`` arrived.
+        # Those acks wait until the same entries are synced to our own disk.
         self._held_since_s: dict[str, float] = {}
         self._recent_acks = RecentAcks()
         self._rewound_at: dict[str, int] = {}
@@ -80,7 +81,7 @@ class RaftTransport(Transport):
     # -- outgoing
 
     def send(self, node: NodeId, message: LibraryMessage) -> bool:
-        """Translate a message of the library, and send it as soon as it may leave."""
+        """Translate a message of the library, and pass it to the outbox."""
         peer = str(node)
         kind = message["type"]
         out: Message
@@ -124,11 +125,14 @@ class RaftTransport(Transport):
         )
 
     def on_vote_request(self, term: int) -> None:
-        """Begin to count votes. Our own sync is over, and takes none of their time."""
+        """Start the time limit for votes, as our vote request is now being sent.
+
+        The disk sync before the request does not count against that limit.
+        """
         self._votes.asked(term, now_s=library.now_s())
 
     def synced_before(self, at_s: float) -> set[str]:
-        """Return the followers that had the entries of our last sync by that time.
+        """Return the followers that acknowledged our last sync's entries by ``at_s``.
 
         Call this after the sync, and before ``on_synced``.
         """
@@ -140,7 +144,7 @@ class RaftTransport(Transport):
         }
 
     def on_synced(self) -> None:
-        """More of our log is on disk: count the acks that waited for it."""
+        """After a sync, count the acks that waited for our own copy of the entries."""
         durable = self._journal.durable_index
         for peer, ack in list(self._held_acks.items()):
             if ack.next_index - 1 <= durable:
@@ -292,7 +296,7 @@ class RaftTransport(Transport):
             core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
-        """Count each peer's vote only once. The library would count duplicates, too."""
+        """Count each peer's vote only once; the library would count duplicates."""
         count_s = self.core.vote_counts_s
         if self._votes.is_new(peer, vote.term, now_s=library.now_s(), count_s=count_s):
             self._pass(peer, "response_vote", term=vote.term)

@@ -1,9 +1,9 @@
 """The messages between replicas, as typed msgpack.
 
-Nothing from the network is unpickled. A message that does not decode exactly, or has an
-entry of a type that we never write (MEMBERSHIP, VERSION, a transmission), ends the
-link. Each frame begins with the sender's incarnation, so frames from before its restart
-can be recognised.
+Nothing from the network is unpickled. The link is closed if a message does not decode
+exactly, or contains one of PySyncObj's entry types that we never write (such as
+MEMBERSHIP or VERSION). Each frame begins with the id of the sender's process (its
+incarnation), so frames from before the sender's restart can be recognised.
 """
 
 from typing import Annotated
@@ -22,8 +22,8 @@ MAX_CODES = 16
 MAX_NAMES = 64
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
-# With this limit, a question or an answer delays Raft's messages no longer than a full
-# batch does.
+# The size limit of the body of a `Question` or `Answer`. With this limit, such a
+# message delays Raft's messages no longer than a full batch of commands does.
 MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 
@@ -51,7 +51,7 @@ class Append(Message, frozen=True, gc=False, tag=1):
     commit_index: Count
     prev_index: Count
     prev_term: Count
-    # The number of the append, so that answers can be put in order.
+    # A sequence number that the ack repeats, so that outdated acks can be recognised.
     seq: Count
     entries: list[tuple[bytes, Count, Count]]
 
@@ -94,7 +94,10 @@ class Forward(Message, frozen=True, gc=False, tag=6):
 
 
 class ForwardAnswer(Message, frozen=True, gc=False, tag=7):
-    """Where the leader put a forwarded proposal, or why it did not (``error`` > 0)."""
+    """The leader's answer to a `Forward`.
+
+    It has the index and term of the new entry, or ``error`` > 0 if the leader refused.
+    """
 
     request_id: Count
     index: Count
@@ -128,7 +131,7 @@ class NewerTerm(Message, frozen=True, gc=False, tag=10):
 
 
 class KeepAlive(Message, frozen=True, gc=False, tag=11):
-    """Goes to every peer each second, with the sender's state."""
+    """The sender's state, sent to every peer each second."""
 
     term: Count
     cluster_id: str
@@ -159,7 +162,10 @@ class SnapshotPiece(Message, frozen=True, gc=False, tag=13):
 
 
 class SnapshotAck(Message, frozen=True, gc=False, tag=14):
-    """The receiver has the file up to ``offset``; ``finished``: it needs no more."""
+    """The follower has received the snapshot file up to ``offset``.
+
+    ``finished`` is true if the follower needs no more pieces.
+    """
 
     index: Count
     offset: Count
@@ -167,7 +173,7 @@ class SnapshotAck(Message, frozen=True, gc=False, tag=14):
 
 
 class FoundQuery(Message, frozen=True, gc=False, tag=15):
-    """Before founding: asks for the receiver's cluster and term."""
+    """Asks for the receiver's cluster id and term, before a cluster is founded."""
 
     round: Count
 
@@ -199,33 +205,38 @@ class LogEnd(Message, frozen=True, gc=False, tag=18):
 
 
 class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=False):
-    """The sender's health. Goes to every peer that knows this message, each second.
+    """The sender's health, sent each second to peers whose version supports it.
 
     Later versions may add fields at the end.
     """
 
     version: Word
-    # 0 if the sender has not synced anything lately.
+    # The 99th percentile of the sender's disk sync times; 0 without recent syncs.
     sync_p99_us: Count
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
     # True if the sender leads, or lags by at most ``Timing.near_s``. Since 0.4.0.
     is_near: bool = False
-    # A digest that is equal on replicas that admit the same clients. Since 0.5.0.
+    # A digest of the access settings. It is equal on replicas that admit the same
+    # clients. Since 0.5.0.
     access_digest: Word = ""
-    # True while the sender's clients wait too long. Since 0.7.0.
+    # True while the sender is overloaded, so that its clients wait too long. Since
+    # 0.7.0.
     is_overloaded: bool = False
-    # The read replicas that it knows of. Since 0.7.0.
+    # The names of the read replicas that the sender knows of. Since 0.7.0.
     readers: Annotated[tuple[Word, ...], msgspec.Meta(max_length=MAX_NAMES)] = ()
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):
-    """Asks for the leader's index. Goes only to a leader that knows this message."""
+    """Asks for the leader's commit index, so that a follower can measure its lag.
+
+    Sent only to a leader whose version knows this message.
+    """
 
     number: Count
 
 
 class IndexAnswer(Message, frozen=True, gc=False, tag=21):
-    """``index`` includes every write that was acknowledged before the query."""
+    """Answers `IndexQuery`: ``index`` covers all writes acknowledged before it."""
 
     number: Count
     index: Count
@@ -241,7 +252,10 @@ class ReadQuery(Message, frozen=True, gc=False, tag=22):
 
 
 class ReadAnswer(Message, frozen=True, gc=False, tag=23):
-    """The sender's term and member list epoch; ``index`` is 0 except from a leader."""
+    """Answers `ReadQuery` with the sender's term and the epoch of its member list.
+
+    ``index`` is the commit index if the sender is the leader, and 0 otherwise.
+    """
 
     number: Count
     term: Count
@@ -261,7 +275,10 @@ class Question(Message, frozen=True, gc=False, tag=24):
 
 
 class Answer(Message, frozen=True, gc=False, tag=25):
-    """``body`` is None if the sender does not know the topic, or its handler failed."""
+    """Answers a `Question`.
+
+    ``body`` is None if the sender does not know the topic, or its handler failed.
+    """
 
     number: Count
     body: Body | None

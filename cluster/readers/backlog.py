@@ -1,19 +1,24 @@
-"""The entries that a member has lately applied, for its read replicas. Pure.
+"""Keeps the entries that a member has recently applied, for its read replicas.
 
-The Raft log does not suit: it also holds entries that are not committed, and a snapshot
-shortens it while a read replica still loads that state.
+The Raft log cannot serve this purpose. It also holds entries that are not committed,
+and compaction may drop entries while a read replica is still loading the snapshot that
+precedes them.
 """
 
 from cluster.ledger import Ledger
 
-# Roughly what the table needs for an entry, besides its bytes.
+# The approximate memory that a stored entry needs in addition to its own bytes.
 OVERHEAD_BYTES = 200
-# A message ends with the entry that exceeds this size.
+# The target size of one message to a read replica. Entries are added to the message
+# until it reaches this size.
 MESSAGE_BYTES = 256 * 1024
 
 
 class Backlog:
-    """Invariant: it has each applied entry after ``first``, up to ``last``."""
+    """The most recently applied entries, up to a total of ``limit_bytes``.
+
+    Invariant: it has every entry with ``first < index <= last``.
+    """
 
     def __init__(self, ledger: Ledger, limit_bytes: int) -> None:
         self._ledger = ledger
@@ -23,7 +28,7 @@ class Backlog:
     def restart(self) -> None:
         """Forget all entries, and begin at the ledger's present state."""
         self.first = self.last = self._ledger.index
-        # By index, the entry and the CRC after it.
+        # Maps an index to its entry, and to the ledger's CRC after applying that entry.
         self._entries = {self.first: (b"", self._ledger.crc)}
         self._size_bytes = OVERHEAD_BYTES
 
@@ -37,7 +42,10 @@ class Backlog:
             self.first += 1
 
     def after(self, index: int) -> tuple[list[bytes], int]:
-        """Return the next entries after ``index``, and the CRC that follows them."""
+        """Return the entries after ``index`` that fill one message, and their CRC.
+
+        The CRC is the ledger's CRC after the last of these entries.
+        """
         entries, size_bytes = [], 0
         while index < self.last and size_bytes < MESSAGE_BYTES:
             index += 1

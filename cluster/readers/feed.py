@@ -1,7 +1,8 @@
-"""A member's service to read replicas: its status, its applied entries, and writes.
+"""The member's side of read replicas: sends status and entries, and accepts writes.
 
-Every read replica is connected to every member, but only one member feeds it. Nothing
-here takes part in Raft: a read replica's writes join this member's own batches.
+Every read replica is connected to every member, but only one member (its feeder) sends
+it the applied entries. Nothing here takes part in Raft: a read replica's writes are
+added to this member's own batches.
 """
 
 import asyncio
@@ -39,20 +40,26 @@ from cluster.state_machine import POSITIONS_PER_INDEX, Applied, Withdrawn
 from cluster.status import ClusterView, MemberView
 
 MAX_READERS = 32
-# At most this much is sent that the read replica has not processed yet.
+# Flow control: sending to a read replica pauses while it has this many bytes that it
+# has not processed yet.
 WINDOW_BYTES = 4 * 1024 * 1024
-# After sending entries, the next ones are gathered for this long.
+# After sending entries, the feed pauses this long to collect the next ones into one
+# message.
 GATHER_S = 0.005
-# A write that follows another read replica's waits this long for further ones, so that
-# more read replicas do not make more log entries.
+# If the previous write came from a different read replica, a write is delayed this
+# long. Writes of several read replicas then share one log entry, so the number of
+# entries does not grow with the number of read replicas.
 PACE_S = 0.01
-# A read replica has one write under way, besides those that it has given up.
+# The most unfinished writes per read replica; more are refused as overloaded. A read
+# replica waits for only one write at a time, but writes that it has given up may still
+# be running here.
 MAX_WRITES = 16
-# A connection ends if the read replica takes nothing for this long, since others may
-# wait for their snapshot.
+# A read replica is disconnected if it processes no data for this long. Snapshots are
+# sent one at a time, so it could otherwise block other read replicas.
 STUCK_S = 30.0
-# A read replica that was silent for this long may be partitioned rather than gone, and
-# still serve clients. Questions name it as unanswered for MISSED_S.
+# A read replica that was silent for SILENT_S before its connection ended may be
+# partitioned rather than stopped, and may still serve clients. So for MISSED_S,
+# `Replica.ask` still lists it, as a replica that did not answer.
 SILENT_S, MISSED_S = 2.0, 600.0
 
 
@@ -82,11 +89,13 @@ class _Reader:
     hello: Hello
     heard_s: float
     poll: Poll | None = None
-    # True from a subscription or a write until a poll says otherwise.
+    # True while the read replica depends on this member. Set when it subscribes or
+    # writes, and then updated from each of its polls.
     needs_us: bool = False
     feeding: asyncio.Task[None] | None = None
     subscription: int = 0
-    # The last entry that was sent; 0 while the read replica awaits a snapshot.
+    # The index of the last entry that was sent; 0 while the read replica awaits a
+    # snapshot.
     index: int = 0
     sent_bytes: int = 0
     taken_bytes: int = 0
@@ -103,9 +112,10 @@ class _Reader:
 
 
 class Feed:
-    """Takes the link events of read replicas, and passes the others on to Raft.
+    """Handles the link events of read replicas, and passes the rest on to Raft.
 
-    Invariant: the backlog follows the ledger while a read replica is connected.
+    Invariant: while any read replica is connected, the backlog gets every entry that
+    the ledger applies.
     """
 
     def __init__(
@@ -126,13 +136,16 @@ class Feed:
         self._loop = asyncio.get_running_loop()
         self._backlog = Backlog(ledger, backlog_bytes)
         self._readers: dict[str, _Reader] = {}
-        # The hello that was accepted last. Its connection follows in the same turn.
+        # Maps a read replica to its accepted hello, until ``on_connected`` takes it.
+        # That call follows in the same iteration of the event loop.
         self._hellos: dict[str, Hello] = {}
-        # Until when each read replica that fell silent is missed.
+        # Maps each read replica that fell silent and then disconnected to the time
+        # until which ``names`` still lists it.
         self._missed: dict[str, float] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._sending_snapshot = asyncio.Lock()
-        # When writes were or will be proposed, and whose write came last.
+        # (time, peer): when the latest write of a read replica was or will be proposed,
+        # and which read replica sent it. See PACE_S.
         self._released: tuple[float, str] = (0.0, "")
         self._questions = Questions(
             "", self._send, first_number=0, report=surroundings.report
@@ -143,7 +156,7 @@ class Feed:
     # -- for the member
 
     def applied(self, entry: bytes | None) -> None:
-        """The ledger has applied ``entry``; with None, it has loaded a snapshot."""
+        """Note that the ledger has applied ``entry``, or a snapshot if it is None."""
         if not self._readers:
             return
         if entry is None:
@@ -255,7 +268,7 @@ class Feed:
             self._unsubscribe(reader)
             self._questions.forget(peer)
         if not self._readers:
-            self._backlog.restart()  # This frees its memory.
+            self._backlog.restart()  # This frees the backlog's memory.
 
     def on_frame(self, peer: str, frame: bytes) -> None:
         if not is_reader(peer):
@@ -289,7 +302,8 @@ class Feed:
     def _ended(self, task: asyncio.Task[None]) -> None:
         del self._tasks[task]
         if not task.cancelled() and (error := task.exception()):
-            # A read replica must never stop a member. It connects again.
+            # An error in serving read replicas must never stop a member. Disconnect
+            # them instead; they will reconnect.
             self._surroundings.report("cannot feed", {"reason": repr(error)})
             for peer in tuple(self._readers):
                 self._surroundings.links.drop(peer)
@@ -320,16 +334,18 @@ class Feed:
         reader.index = reader.sent_bytes = reader.taken_bytes = 0
 
     async def _feed(self, reader: _Reader, index: int) -> None:
-        """Send all that follows ``index``, until cancelled.
+        """Send the read replica all entries after ``index``, until cancelled.
 
-        The first message has the CRC at once, even without entries: it tells the read
-        replica whether it has this cluster's history.
+        The first message is sent at once, even if it has no entries. Its CRC tells the
+        read replica whether its own state matches this cluster's history.
         """
         backlog = self._backlog
         while index > backlog.last:
             deadline_s = self._loop.time() + SILENT_S
             if await self._member.catch_up(deadline_s=deadline_s) is not None:
-                # If the read replica is still ahead, the cluster has lost its writes.
+                # We now have all acknowledged writes. If the read replica is still
+                # ahead of us, the cluster has lost entries that the read replica has
+                # applied.
                 index = min(index, backlog.last)
             else:
                 await asyncio.sleep(SILENT_S / 20)
@@ -373,10 +389,11 @@ class Feed:
             if self._loop.time() > stuck_s:
                 self._surroundings.links.drop(reader.peer)
             reader.changed.clear()
-            await reader.changed.wait()  # Each poll ends this wait.
+            # Each poll from the read replica sets this event.
+            await reader.changed.wait()
 
     def _hurry(self, reader: _Reader) -> None:
-        """Send the entries that a caller at the read replica is about to wait for."""
+        """Send pending entries now, as a writer at the read replica needs them."""
         if reader.has_room and 0 < reader.index < self._backlog.last:
             self._send_entries(reader)
 

@@ -1,8 +1,11 @@
-"""Sends a read replica's batches to its feeder, and answers them once they are applied.
+"""Forwards a read replica's writes to its feeder, in batches.
 
-The ledger does not remember read replicas, whose names come and go. So it could not
-tell a second copy of a batch from the first, and a batch is sent at most once (I6).
-Only a batch that was refused is tried again, as a new batch.
+The callers get their results once the batch is applied on the read replica.
+
+The ledger keeps no batch numbers for read replicas, whose names change often. So it
+could not detect a duplicate batch, and each batch is sent at most once (invariant I6 in
+docs/internals/architecture.md). Only the commands of a refused batch are sent again, in
+a new batch.
 """
 
 import asyncio
@@ -18,14 +21,15 @@ from cluster.ledger import Batch, BatchResult, Ledger
 from cluster.readers.messages import Write, Written
 from cluster.state_machine import POSITIONS_PER_INDEX
 
-# Longer than any caller waits, so the batcher never repeats an attempt.
+# The batcher's timeout for one attempt. It is longer than any caller waits, so the
+# batcher never sends a batch twice.
 NEVER_S = 86_400.0
 
 _batches = msgspec.msgpack.Decoder(Batch)
 
 
 class _PartOfEntry(BatchResult, frozen=True, gc=False):
-    """Our commands follow others in the feeder's batch."""
+    """The result of our commands, which begin at ``offset`` in the feeder's batch."""
 
     offset: int
 
@@ -43,7 +47,11 @@ class _Flight:
 
 
 class Forwarding:
-    """``send(write)`` returns the member that got it; "" if none can take it now."""
+    """Batches a read replica's writes, and sends them to a member.
+
+    ``send(write)`` returns the id of the member that got the write, or "" if no member
+    can take it now.
+    """
 
     def __init__(
         self, config: ClusterConfig, ledger: Ledger, send: Callable[[Write], str]
@@ -56,7 +64,8 @@ class Forwarding:
             b"",
             self._submit,
             timing=replace(config.timing, attempt_s=NEVER_S),
-            # The feeder takes a batch as one group of commands.
+            # The feeder proposes our batch as one group of commands, so the size limit
+            # of a group applies.
             limits=replace(config.limits, entry_bytes=config.limits.command_bytes),
             schema=lambda: ledger.min_schema,
             may_be_large=config.may_be_large,
@@ -64,7 +73,7 @@ class Forwarding:
 
     @property
     def holder(self) -> str:
-        """The member whose answer is awaited; empty if none is."""
+        """The member whose answer to our batch we await; empty if there is none."""
         flight = self._flight
         return flight.holder if flight and flight.result is None else ""
 
@@ -81,7 +90,7 @@ class Forwarding:
         self._flight = None
 
     def on_written(self, written: Written) -> None:
-        """Take the holder's answer."""
+        """Handle the member's answer to the batch in flight."""
         flight = self._flight
         if flight is None or flight.number != written.number:
             return
@@ -98,14 +107,14 @@ class Forwarding:
             self.batcher.give_up(error)
 
     def applied(self) -> None:
-        """Answer the callers once they can read their writes here."""
+        """Answer the callers once their batch is applied on this read replica."""
         flight = self._flight
         if flight and flight.result and flight.result.index <= self._ledger.index:
             self._flight = None
             flight.answer(AttemptOutcome.DONE, flight.result)
 
     def lost(self, member: str) -> None:
-        """Give up the batch that ``member`` holds, if any."""
+        """Give up the batch in flight if it awaits an answer from ``member``."""
         if member == self.holder:
             text = f"{member} took the write from this read replica, and did not answer"
             self.batcher.give_up(OutcomeUnknown(text))

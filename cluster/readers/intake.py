@@ -1,12 +1,18 @@
-"""Applies what the feeder sends to a read replica's ledger, and knows that state's age.
+"""Applies the feeder's messages to a read replica's ledger, and tracks their age.
 
-1. Each subscription has a number. Whatever belongs to a former one is dropped, so the
-   entries of two feeders never mix.
-2. After each message of entries, our CRC must equal the feeder's (I1). Until it has
-   once, nothing that this feeder says counts: it may have another history.
-3. The index never goes back (I7). A read replica that cannot go on starts over.
-4. The age rests on our own clock. A status answers a poll; once we have applied its
-   index, our state is as fresh as the feeder's was when we sent that poll (I10).
+The feeder is the member that sends the applied entries. I1, I7 and I10 are invariants
+in docs/internals/architecture.md.
+
+1. Each subscription to a feeder has a number. Messages of a former subscription are
+   dropped, so the entries of two feeders never mix.
+2. After each message of entries, our CRC must equal the feeder's (I1). We ignore a new
+   feeder's status until the CRCs have matched once, since its history may differ from
+   ours.
+3. The applied index never decreases (I7). If a feeder cannot continue our log, the read
+   replica starts over with an empty state.
+4. The age of our state is measured on our own clock. The feeder answers each poll with
+   a status, which has its applied index. Once we have applied that index, our state is
+   as fresh as the feeder's was when we sent the poll (I10).
 """
 
 import asyncio
@@ -20,7 +26,8 @@ from cluster.ports import Worker
 from cluster.raft.recovery import RESTORE_SLICE_S, restore_in_slices
 from cluster.readers.messages import Entries, Piece, Status
 
-# The most statuses whose index is awaited. Beyond that, the newest is replaced.
+# The most statuses of the feeder to queue until we have applied their index. When the
+# queue is full, a new status replaces the newest queued status.
 MAX_AWAITED = 1_024
 
 
@@ -29,7 +36,10 @@ class OtherHistory(Exception):
 
 
 class Intake:
-    """``on_applied()`` is called after each step of the ledger."""
+    """Applies the feeder's entries and snapshots to the ledger.
+
+    ``on_applied()`` is called after each message of the feeder has been processed.
+    """
 
     def __init__(
         self,
@@ -41,26 +51,30 @@ class Intake:
         self._ledger, self._config, self._worker = ledger, config, worker
         self._on_applied = on_applied
         self._now_s = asyncio.get_running_loop().time
-        # The feeder's window bounds it.
+        # This queue needs no limit: the feeder sends at most ``feed.WINDOW_BYTES`` of
+        # unprocessed data.
         self._inbox: asyncio.Queue[tuple[Piece | Entries, int]] = asyncio.Queue()
         self._chunks: deque[bytes] = deque()
-        # For each status: its index, when it was asked for, and the feeder's lag.
+        # The feeder's statuses whose index we have not applied yet: (applied index,
+        # time of our poll, the feeder's lag).
         self._awaited: deque[tuple[int, float, float]] = deque()
         self.subscription = self.taken_bytes = 0
-        # True once the present feeder has the same history.
+        # True once a CRC comparison has shown that the present feeder has the same
+        # history as this read replica.
         self.is_confirmed = False
         self.has_state = self.caught_up = self.is_restoring = False
-        # When a feeder last heard its leader, and when our state had all writes.
+        # ``heard_s`` is when our feeder last had contact with its leader. Our state has
+        # all writes that were acknowledged before ``complete_s``.
         self.heard_s = self.complete_s = -inf
         self.snapshots = self.comparisons = 0
 
     @property
     def is_receiving(self) -> bool:
-        """True while a part of a snapshot has arrived."""
+        """True while a snapshot is partly received."""
         return bool(self._chunks)
 
     def subscribe(self) -> int:
-        """Begin a subscription, and return the index that it continues."""
+        """Begin a new subscription; return our applied index, or 0 without a state."""
         self.subscription += 1
         self.taken_bytes, self.is_confirmed = 0, False
         self._chunks.clear()
@@ -72,7 +86,7 @@ class Intake:
             self._inbox.put_nowait((message, size_bytes))
 
     def note(self, status: Status) -> None:
-        """Take a status of the feeder."""
+        """Use a status of the feeder to update the age of our state."""
         if not self.is_confirmed:
             return
         silent_s = status.view.contact_age_s
@@ -90,7 +104,10 @@ class Intake:
             self.caught_up |= self._now_s() - sent_s <= self._config.timing.near_s
 
     async def run(self) -> None:
-        """Apply until cancelled. Raises OtherHistory, and whatever the ledger does."""
+        """Apply the feeder's messages until cancelled.
+
+        Raises OtherHistory, and any error that the ledger raises.
+        """
         while True:
             message, size_bytes = await self._inbox.get()
             if message.subscription != self.subscription:

@@ -1,4 +1,4 @@
-"""What a read replica and a member send to each other. Pure.
+"""What a read replica and a member send to each other.
 
     read replica                      member
     Poll       -------------------->
@@ -23,7 +23,7 @@ from cluster.raft.wire import Answer, Count, Question, Word
 from cluster.state_machine import POSITIONS_PER_INDEX
 from cluster.status import ClusterView, Condition
 
-# The topics of the questions that only read replicas ask.
+# The question topics (see `cluster.raft.questions`) that only read replicas use.
 CALL, RELAY = "reader.call", "reader.relay"
 # Why a member refuses a read replica's hello.
 OLDER_VERSION, TOO_MANY, SAME_NAME = "older_version", "too_many_readers", "same_name"
@@ -44,46 +44,55 @@ class Hello(Message, frozen=True, gc=False):
 
 
 class Poll(Message, frozen=True, gc=False, tag=1):
-    """Asks for the member's status, and tells the read replica's own."""
+    """Asks for the member's status, and reports the read replica's own status."""
 
-    # By the read replica's clock. The status repeats it.
+    # When this poll was sent, on the read replica's clock. The `Status` repeats it.
     sent_s: float
     index: Count
     feeder: Word
-    # True while this member is the feeder, or holds an unanswered write.
+    # True while the polled member is the sender's feeder, or has a write of the sender
+    # that it has not answered yet.
     is_needed: bool
-    # The subscription, and how many of its bytes were processed.
+    # The number of the current subscription, and how many bytes of it the read replica
+    # has processed.
     subscription: Count
     taken_bytes: Count
     condition: Condition
 
 
 class Status(Message, frozen=True, gc=False, tag=2):
-    """Answers a poll. ``lag_s`` is exact, whereas the view hides a small lag."""
+    """A member's answer to a `Poll`.
+
+    ``lag_s`` is the member's exact lag, whereas ``view.lag_s`` is 0 for a small lag.
+    """
 
     sent_s: float
     view: ClusterView
     lag_s: float
-    # Where this member reaches the others. Their names may still lead elsewhere.
+    # The addresses at which this member reaches the other members, by node id. They
+    # help while DNS still has a member's former address.
     peer_addresses: dict[str, str] = {}
 
 
 class Subscribe(Message, frozen=True, gc=False, tag=3):
-    """Asks for all entries after ``index``; with 0, for a snapshot first."""
+    """Asks for all entries after ``index``. Index 0 asks for a snapshot first."""
 
     subscription: Count
     index: Count
 
 
 class Piece(Message, frozen=True, gc=False, tag=4):
-    """The next chunk of a snapshot; None after the last one."""
+    """The next chunk of a snapshot. ``chunk`` is None at the end of the snapshot."""
 
     subscription: Count
     chunk: bytes | None
 
 
 class Entries(Message, frozen=True, gc=False, tag=5):
-    """The applied entries up to ``index``, if any, and the ledger's CRC there."""
+    """Applied entries that end at ``index``, and the ledger's CRC at that index.
+
+    ``entries`` may be empty.
+    """
 
     subscription: Count
     index: Count
@@ -92,7 +101,10 @@ class Entries(Message, frozen=True, gc=False, tag=5):
 
 
 class Write(Message, frozen=True, gc=False, tag=6):
-    """Commands for one entry. Without commands, it is a barrier."""
+    """Commands for the member to propose in one log entry.
+
+    A write without commands is a barrier.
+    """
 
     number: Count
     commands: Annotated[list[bytes], msgspec.Meta(max_length=POSITIONS_PER_INDEX)]
@@ -100,7 +112,7 @@ class Write(Message, frozen=True, gc=False, tag=6):
 
 
 class Failure(Message, frozen=True, gc=False):
-    """One of `cluster.errors`."""
+    """An error from `cluster.errors`, as its class name and its message."""
 
     kind: Word
     text: str
@@ -111,7 +123,7 @@ class Failure(Message, frozen=True, gc=False):
         return cls(type(error).__name__, str(error))
 
     def error(self) -> errors.ClusterError:
-        """Return the error. Of a kind that we do not know, the outcome is unknown."""
+        """Return the exception. Any kind but a known refusal is OutcomeUnknown."""
         kind = vars(errors).get(self.kind)
         is_known = isinstance(kind, type) and issubclass(kind, errors.Refused)
         return (
@@ -129,7 +141,7 @@ class Written(Message, frozen=True, gc=False, tag=7):
 
 
 class Call(Message, frozen=True, gc=False):
-    """The body of a question on CALL: a method of the member's `Replica`."""
+    """Asks a member to call a method of its `Replica`. Sent on the topic CALL."""
 
     method: Word
     node_id: str
@@ -144,7 +156,7 @@ class Reply(Message, frozen=True, gc=False):
 
 
 class Relay(Message, frozen=True, gc=False):
-    """The body of a question on RELAY: a question for another read replica."""
+    """Asks a member to pass a question on to another read replica (topic RELAY)."""
 
     reader: Word
     topic: Word

@@ -1,7 +1,8 @@
 """A read replica: the interface of `cluster.replica.Replica`, without a disk or a vote.
 
-It is connected to all members and polls them (`sources`). One of them feeds it applied
-entries (`intake`), and proposes its writes (`forwarding`). The members' side is `feed`.
+A read replica is connected to all members and polls them (see `sources`). One member,
+the feeder, sends it the applied entries (see `intake`) and proposes its writes (see
+`forwarding`). The members' side is in `feed`.
 """
 
 import asyncio
@@ -53,12 +54,15 @@ from cluster.waiters import IndexWaiters
 
 # How often the feeder is polled, and how often the other members are.
 TICK_S, KEEP_ALIVE_S = 0.1, 1.0
-# A write is given up if its holder was not current for this many ticks, while the
-# feeder was. Otherwise it would hold up all later writes until its deadline.
+# A write may still await its answer from a former feeder. It is given up once that
+# member has been silent or stale for this many ticks while the present feeder was up to
+# date. Otherwise the write would block all later writes until its deadline.
 GIVE_UP_TICKS = 20
-# A read replica follows another cluster once its own was leaderless for this long.
+# A read replica starts over with another cluster if, for this long, only members of
+# that other cluster have had a leader. This happens after a restore.
 OTHER_CLUSTER_S = 5.0
-# The reason that ``Surroundings.retire`` gets begins with this.
+# When a read replica must discard its state, it calls ``Surroundings.retire`` with a
+# reason that begins with this text.
 START_OVER = "this read replica starts over"
 REFUSALS = {
     "bad_hello": "it is older than 0.7.0, or cannot understand this read replica",
@@ -69,7 +73,7 @@ REFUSALS = {
 
 
 class Reader:
-    """One read replica. ``config.members`` names the members that it dials first."""
+    """One read replica. ``config.members`` names the members to dial at startup."""
 
     def __init__(
         self, config: ClusterConfig, machine: StateMachine, surroundings: Surroundings
@@ -92,7 +96,8 @@ class Reader:
         self._sources: dict[str, Source] = {}
         self._refusals: dict[str, str] = {}
         self._feeder: Source | None = None
-        # The member whose status we pass on: the feeder, or the last one.
+        # The member on whose view our own status is based: the present feeder, or the
+        # most recent feeder if there is none now.
         self._told_by: Source | None = None
         self._cluster_id = ""
         self._learned: set[str] = set()
@@ -166,7 +171,8 @@ class Reader:
         self._choose()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
-        # On a slow link, a status waits behind the feed. That is no silence.
+        # Any frame shows that the member is alive. On a slow link, its answer to a poll
+        # may be queued behind many entries.
         self._sources[peer].unanswered = 0
         match message := messages.decode(messages.to_reader, frame):
             case Entries() | Piece():
@@ -233,8 +239,12 @@ class Reader:
         self._learned = members.keys() - self._config.members
 
     def _take_hints(self, source: Source, status: Status) -> None:
-        """Find members that have moved, while DNS still has their former addresses."""
-        # A hint ends the dialler's backoff, so a wrong one must not come at each poll.
+        """Dial unconnected members at the addresses where ``source`` reaches them.
+
+        This finds members that have moved while DNS still has their former addresses.
+        """
+        # Each new address (hint) resets the dialler's backoff. Limit the rate, so that
+        # a wrong address is not dialled after every poll.
         if status.sent_s - source.hinted_s < KEEP_ALIVE_S:
             return
         source.hinted_s = status.sent_s
@@ -242,7 +252,7 @@ class Reader:
             self._links.hint(node_id, status.peer_addresses[node_id])
 
     def _choose(self) -> None:
-        """Move to the best feeder. A snapshot is loaded to its end first."""
+        """Switch to the best feeder, unless a snapshot is still being loaded."""
         former = self._feeder
         fit = [
             one
@@ -272,11 +282,14 @@ class Reader:
         self._surroundings.report("feeder changed", {"feeder": feeder.node_id})
 
     def _is_ours(self, view: ClusterView) -> bool:
-        """Until we have had a feeder, any cluster may become ours."""
+        """True if ``view`` is of our cluster, or if we have no cluster yet."""
         return self._cluster_id in ("", view.cluster_id)
 
     def _watch_lag(self, now_s: float) -> None:
-        """As on a member, a silent leader makes this replica late, but not lagging."""
+        """Update ``_is_lagging``.
+
+        As on a member, a lag is not reported while the leader is silent.
+        """
         lag_s, timing = now_s - self._intake.complete_s, self._config.timing
         if lag_s <= timing.near_s:
             self._is_lagging = False
@@ -284,7 +297,10 @@ class Reader:
             self._is_lagging |= now_s - self._intake.heard_s <= LEADER_SILENT_S
 
     def _watch_cluster(self, now_s: float) -> None:
-        """Start over if only members of another cluster work, as after a restore."""
+        """Start over if only members of another cluster have a leader.
+
+        This happens after the cluster was restored from a backup.
+        """
         working = [s.view for s in self._sources.values() if s.view and s.is_current]
         if not working or any(map(self._is_ours, working)):
             self._current_s = now_s
@@ -340,7 +356,7 @@ class Reader:
             await asyncio.sleep(self._config.timing.tick_s)
 
     async def barrier(self, *, deadline_s: float) -> int:
-        """See `Replica.barrier`. It is repeated if its feeder dies."""
+        """See `Replica.barrier`. The barrier is retried if the feeder fails."""
         while True:
             await self._fed(deadline_s)
             try:
@@ -381,7 +397,10 @@ class Reader:
         return members
 
     async def _call(self, method: str, node_id: str, deadline_s: float) -> Any:
-        """Call a method of the feeder; of another member, if it concerns the feeder."""
+        """Call a method of the feeder's `Replica`.
+
+        If ``node_id`` is the feeder itself, another member is called instead.
+        """
         await self._fed(deadline_s)
         others = [
             one
@@ -391,7 +410,8 @@ class Reader:
         ]
         if not others:
             raise NoLeader("no member can take this request from this read replica")
-        # The member's refusal must arrive before our deadline, as it names the cause.
+        # Give the member a shorter deadline than ours, so that its error, which names
+        # the cause, arrives before we time out.
         within_s = 0.9 * min(deadline_s - self._loop.time(), ANSWER_WITHIN_S)
         body = messages.encode(Call(method, node_id, within_s))
         asked = others[0].node_id
@@ -412,7 +432,7 @@ class Reader:
     async def ask(
         self, topic: str, body: bytes, *, deadline_s: float
     ) -> dict[str, bytes | None]:
-        """See `Replica.ask`. The feeder passes it on to the other read replicas."""
+        """See `Replica.ask`. The feeder relays the question to other read replicas."""
         view, me = self.status(), self._config.node_id
         direct = {me, *([m.node_id for m in view.members] or self._config.members)}
 
@@ -423,7 +443,8 @@ class Reader:
             asking = view.feeder, messages.RELAY, messages.encode(relay)
             return await self._questions.ask(*asking, deadline_s) or None
 
-        # An old status has no conditions, but still lists the read replicas.
+        # ``readers_of`` uses the members' health reports, which a stale status lacks.
+        # So add the read replicas that the status itself lists.
         names = sorted(direct | readers_of(view) | {r.node_id for r in view.readers})
         return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
 
@@ -445,7 +466,8 @@ class Reader:
             index, deadline_s
         )
 
-    # A read replica that restarts forgets everything, and so cannot go back in time.
+    # A read replica has no disk to wait for. After a restart it loads a new snapshot,
+    # so it cannot fall back to an older stored state.
     wait_stored = wait_applied
 
     def may_apply(self, part: bytes) -> bool:
@@ -552,7 +574,10 @@ class Reader:
 
 
 def _aged(told: MemberView, silent_s: float) -> MemberView:
-    """Return what is still known of a replica, some time after the feeder told it."""
+    """Return a replica's status, given that the feeder sent it ``silent_s`` ago.
+
+    If that is too long ago, the replica is shown as disconnected.
+    """
     if silent_s <= LEADER_SILENT_S:
         return told
     age_s = None if told.contact_age_s is None else told.contact_age_s + silent_s

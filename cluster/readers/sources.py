@@ -1,7 +1,7 @@
-"""The members as one read replica sees them, and which of them should feed it. Pure.
+"""A read replica's view of the members, and the choice of its feeder.
 
-Silence is counted in polls, not in seconds. So a read replica whose own event loop has
-stood still does not take the members for dead.
+A member's silence is measured in unanswered polls, not in seconds. So a read replica
+whose own event loop was blocked does not mistake the members for dead.
 """
 
 from dataclasses import dataclass
@@ -9,15 +9,16 @@ from random import Random
 
 from cluster.status import REMOVED, ClusterView, Role
 
-# A member is silent after this many polls without a message.
+# A member counts as silent after this many polls without any message from it.
 SILENT_POLLS = 5
-# A member is stale if it has not heard its leader for this long.
+# A member counts as stale if it has had no contact with its leader for this long.
 STALE_S = 0.6
-# This many read replicas share a feeder before the next member gets any. Their writes
-# then share its log entries, each of which costs the leader the same.
+# Read replicas prefer the same feeder until it has this many, and only then use the
+# next member. The writes of one feeder's read replicas share log entries, which saves
+# work for the leader.
 GROUP = 8
-# The chance, at each choice, to move to a member that is no better, but comes first by
-# GROUP. It is small, so that the read replicas do not all move at once.
+# The probability, at each choice of a feeder, of switching to an equally good member
+# that GROUP prefers. It is small, so that the read replicas do not all switch at once.
 BALANCE_CHANCE = 0.01
 
 
@@ -27,16 +28,17 @@ class Source:
 
     node_id: str
     view: ClusterView | None = None
-    # When the poll was sent that ``view`` answers, and when the last one was.
+    # ``asked_s`` is when we sent the poll that ``view`` answers. ``polled_s`` is when
+    # we sent our latest poll.
     asked_s: float = 0.0
     polled_s: float = float("-inf")
     unanswered: int = 0
-    # When its addresses of the other members were last used.
+    # When we last dialled the addresses that this member reports for other members.
     hinted_s: float = float("-inf")
 
     @property
     def may_feed(self) -> bool:
-        """True if it has a state, and is not about to go."""
+        """True if this member has caught up, and is neither stopping nor removed."""
         view = self.view
         if view is None or not view.caught_up:
             return False
@@ -44,12 +46,12 @@ class Source:
 
     @property
     def is_silent(self) -> bool:
-        """True if nothing has arrived for several polls."""
+        """True if this member has sent nothing for SILENT_POLLS polls."""
         return self.unanswered >= SILENT_POLLS
 
     @property
     def is_current(self) -> bool:
-        """True if it answers, and follows a leader closely."""
+        """True if this member answers our polls, and has a leader and a fresh state."""
         view = self.view
         if view is None or self.is_silent:
             return False
@@ -57,7 +59,7 @@ class Source:
 
     @property
     def flaws(self) -> tuple[bool, ...]:
-        """What speaks against it as a feeder, the worst first."""
+        """The reasons not to choose this member as the feeder, the worst first."""
         view = self.view
         assert view is not None
         return (
@@ -68,7 +70,10 @@ class Source:
         )
 
     def turn(self, me: str) -> tuple[int, str]:
-        """Return its place among equally good feeders, for the read replica ``me``."""
+        """Return a sort key that ranks this member among equally good feeders.
+
+        ``me`` is the name of the read replica that chooses. See GROUP.
+        """
         readers = self.view.readers if self.view else ()
         others = sum(r.feeder == self.node_id and r.node_id != me for r in readers)
         return others // GROUP, self.node_id
@@ -77,7 +82,10 @@ class Source:
 def choose(
     fit: list[Source], present: Source | None, me: str, random: Random
 ) -> Source | None:
-    """Return the best feeder among ``fit``; the present one, if it is as good."""
+    """Return the best feeder among ``fit``.
+
+    If the ``present`` feeder is equally good, it is usually kept (see BALANCE_CHANCE).
+    """
     if not fit:
         return None
     best = min(fit, key=lambda one: (one.flaws, one.turn(me)))

@@ -1,12 +1,12 @@
-"""The batches in a segment: the records of one sync, with one checksum. Pure.
+"""The format of a batch in a log segment: the records of one sync, with one checksum.
 
     magic | payload length | CRC32 | synced length | payload
 
-1. The checksum also covers the segment's sequence and the batch's offset, which are not
-   written. So a stale block, or client data that looks like a batch, is never read as
-   one.
+1. The checksum also covers the segment's sequence number and the batch's offset,
+   although neither is stored in the batch. So a stale disk block, or client data that
+   looks like a batch, is never mistaken for a valid batch.
 2. The synced length is how much of the segment was on disk when the batch was written.
-   Damage before it is bit rot; later damage may be an unfinished write.
+   Damage within that length is bit rot. Damage beyond it may be an unfinished write.
 """
 
 import struct

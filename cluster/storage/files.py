@@ -1,8 +1,8 @@
-"""A data directory on a real file system. Implements `cluster.ports.Files`, for any
-thread.
+"""A data directory on a real file system. Implements `cluster.ports.Files`.
 
-On macOS only F_FULLFSYNC reaches the medium. Elsewhere fdatasync does; it includes the
-size of the file, but not its times.
+It may be used from any thread. On macOS, only F_FULLFSYNC flushes data to the storage
+medium. Elsewhere fdatasync is enough; it also syncs the file's size, but not its
+timestamps.
 """
 
 import errno
@@ -136,7 +136,10 @@ class DirectoryFiles:
         return status.f_bavail * status.f_frsize
 
     def free_inodes(self) -> int | None:
-        """See Files. Btrfs, for example, makes inodes as needed, and reports 0 of 0."""
+        """See Files.
+
+        Btrfs, for example, has no inode limit, and reports a total of 0.
+        """
         status = os.statvfs(self._directory)
         return status.f_favail if status.f_files else None
 

@@ -1,7 +1,7 @@
-"""The file of a snapshot that a peer sends: temporary until it is complete and
-verified.
+"""The file of a snapshot that a peer sends.
 
-Runs in the bulk worker.
+The file has a temporary name until it is complete and verified. This code runs in the
+bulk worker.
 """
 
 from collections.abc import Callable
@@ -45,8 +45,9 @@ class IncomingSnapshot:
         self._ended = False
 
     def append(self, offset: int, data: bytes) -> None:
-        """Add the next bytes. Raises ValueError for a gap or too many bytes, or
-        OSError.
+        """Add the next bytes of the file.
+
+        Raises ValueError for a gap or too many bytes, and OSError if the write fails.
         """
         writer = self._open_writer()
         if offset != writer.size_bytes:
@@ -58,8 +59,8 @@ class IncomingSnapshot:
     def finish(self) -> SnapshotMeta:
         """Verify and publish the file; return its description.
 
-        Raises ValueError if it is not the offered snapshot, or older than ours, or
-        OSError. The transfer ends in any case.
+        Raises ValueError if the file is not the offered snapshot, or is older than our
+        own snapshot. Raises OSError if the disk fails. The transfer ends in any case.
         """
         writer = self._open_writer()
         try:

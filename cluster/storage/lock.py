@@ -1,7 +1,7 @@
-"""The lock that lets only one process use a data directory, and the directory itself.
+"""Creates the data directory, and locks it so that only one process uses it.
 
-It is an flock, which ends with the process, so a stale file never prevents a start. The
-pid in the file is only for the error message.
+The lock is an flock, which ends with the process, so a stale lock file never prevents a
+start. The pid in the file is only for the error message.
 """
 
 import errno
@@ -24,7 +24,8 @@ def prepare_directory(path: Path) -> None:
     """
     try:
         path.mkdir(mode=0o700)
-        # Otherwise a power cut could remove the directory with its synced files.
+        # Sync the parent, or a power cut could remove the new directory with all its
+        # files.
         _sync_directory(path.parent)
     except FileExistsError:
         if not path.is_dir():
@@ -62,7 +63,7 @@ def _sync_directory(path: Path) -> None:
 
 
 class DirectoryLock:
-    """Held until ``release`` or the end of the process."""
+    """The lock on a data directory, held until ``release`` or the process ends."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

@@ -1,6 +1,6 @@
-"""The state of the log after a number of records. Pure.
+"""Tracks the term, vote, commit index and last entry as records are applied.
 
-The writer needs the state for the header of the next segment. Recovery compares the
+The writer needs this state for the header of the next segment. Recovery compares the
 state with the headers that it reads, and so detects lost records.
 """
 

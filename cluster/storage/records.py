@@ -1,7 +1,7 @@
-"""The records in a batch of the log, as bytes and back. Pure.
+"""Encodes and decodes the records in a batch of the log.
 
 Each record has a type byte and fixed little-endian fields, so that a reader needs no
-library. The batch has the checksum.
+library. Records have no checksum of their own, since their batch has one.
 """
 
 import struct

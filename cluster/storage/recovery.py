@@ -1,5 +1,4 @@
-"""Reads the log at the start: replays each segment, and distinguishes rot from torn
-writes.
+"""Replays the log's segments at startup, and tells bit rot from torn writes.
 
 | found                                         | means           | then |
 | --------------------------------------------- | --------------- | --- |
@@ -11,10 +10,11 @@ writes.
 | segment of a newer format                     | downgrade       | StartRefused |
 | any other file                                | not ours        | ignored |
 
-The newest segment is copied before it is used, since its last batch may be in the page
-cache only: it was not synced before a crash, or the sync *failed*, after which the
-kernel marks pages as clean that never reached the disk. Another fsync would not notice,
-and the batch could be acknowledged without being on disk.
+The newest segment is copied before it is used, since its last batch may exist only in
+the page cache. That happens if the process crashed before the sync, or if the sync
+*failed*. After a failed sync, the kernel marks pages as clean that never reached the
+disk. Another fsync would skip those pages, and the batch could be acknowledged without
+being on disk.
 """
 
 import re
@@ -47,11 +47,12 @@ _MARKER = re.compile(r"newest-([0-9a-f]{16})\.(.*)")
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """The content of the log: entries as (command, index, term), in order without a
-    gap.
+    """The content of the log, as read at startup.
 
-    ``identity`` is None if there was no log. ``commit_index`` is never beyond the last
-    entry. ``torn_bytes`` is the size of an unfinished write, which was cut off.
+    ``entries`` are (command, index, term), in order and without a gap. ``identity`` is
+    None if there was no log. ``commit_index`` is never beyond the last entry.
+    ``torn_bytes`` is the size of an unfinished write, which was truncated.
+
     If the log is missing, ``lost`` names a file that proves that a log existed.
     """
 
@@ -79,7 +80,7 @@ class LiveSegment:
 
 
 def marker_name(sequence: int, cluster_id: str) -> str:
-    """Return the name of the marker for a segment."""
+    """Return the file name of the `EndMarker` that points at this segment."""
     return f"newest-{sequence:016x}.{cluster_id}"
 
 
@@ -282,8 +283,8 @@ def _write_anew(files: Files, sequence: int, valid: bytes) -> AppendFile:
                 raise
             with suppress(FileNotFoundError):
                 files.unlink(segment_name(sequence) + TEMPORARY)
-            # With a full disk the replica must still start, to report it and to free
-            # space.
+            # On a full disk, release the reserved space and try once more. The replica
+            # must be able to start, so that it can report the problem and free space.
             if released or not release(files):
                 raise StartRefused(
                     f"the disk is full: the log needs {len(valid)} bytes to recover"

@@ -1,8 +1,8 @@
 """Files that reserve disk space and inodes for the moment when the disk is full.
 
 Only a snapshot can shorten the log, and a snapshot needs space. Recovery needs space as
-well, to copy the newest segment. Both release the reserve and then write at once. It is
-taken again when there is enough space.
+well, to copy the newest segment. Both delete the reserve files just before they write.
+The reserve is allocated again when there is enough space.
 """
 
 from contextlib import closing
@@ -43,7 +43,7 @@ def _is_taken(files: Files, names: list[str], size_bytes: int) -> bool:
 
 
 def release(files: Files) -> bool:
-    """Free the reserved space for the next write; False if there was none."""
+    """Free the reserved space for the next write; False if none was reserved."""
     held = {RESERVE_NAME, *_INODES}.intersection(files.names())
     for name in sorted(held):
         files.unlink(name)

@@ -1,11 +1,11 @@
-"""Repeats a job that failed since the disk or the process lacked something.
+"""Retries a disk job that failed for lack of space or another resource.
 
 To the rest of the replica this looks like a slow disk: nothing that depends on the job
 happens before it is done, and later jobs wait behind it.
 
 1. Jobs are numbered, and run in that order. A job whose predecessor is not done is
    skipped and queued again, so that no later job writes after a gap.
-2. ``_next`` belongs to the thread, everything else to the event loop.
+2. Only the worker thread uses ``_next``. Only the event loop uses the other attributes.
 """
 
 from collections.abc import Callable

@@ -59,7 +59,7 @@ class SegmentContent:
 
     @property
     def torn_bytes(self) -> int:
-        """Size of an unfinished write after the valid part, without prepared zeros."""
+        """The size of a torn write after the valid part, without trailing zeros."""
         return len(self.data[self.valid_bytes :].rstrip(b"\0"))
 
 
@@ -92,7 +92,7 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
     temporary = name + TEMPORARY
     file = files.open_append(temporary)
     try:
-        if file.size():  # An attempt on a full disk has left this file.
+        if file.size():  # An earlier attempt failed on a full disk, and left this file.
             file.cut(0)
         for start in range(0, len(content), _SLICE_BYTES):
             file.write(content[start : start + _SLICE_BYTES])

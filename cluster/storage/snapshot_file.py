@@ -1,4 +1,4 @@
-"""The format of a snapshot file: header, chunks, trailer, each under a checksum. Pure.
+"""The format of a snapshot file: a header, chunks and a trailer, each with a CRC.
 
     kind | payload length | CRC32 | payload         for each frame
 
@@ -62,7 +62,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 
 
 class SavedMeta(SnapshotMeta, frozen=True):
-    """Describes a snapshot that was saved from a running cluster."""
+    """Describes a backup: a snapshot that was saved from a running cluster."""
 
     # Wall time, shown to users.
     saved_at_ms: int = 0
@@ -114,12 +114,12 @@ def read_meta(file: ReadFile) -> SnapshotMeta:
 
 
 def read_saved_meta(file: ReadFile) -> SavedMeta:
-    """Return the header of a saved file. Raises as ``read_meta``."""
+    """Return the header of a backup file. Raises the errors of ``read_meta``."""
     return _read_header(file, _saved_decoder)
 
 
 def read_saved_ends(file: ReadFile) -> SavedMeta:
-    """Return a saved file's header after checking only its first and last frame.
+    """Return a backup file's header after checking only its first and last frame.
 
     This detects a truncated file at once, however large it is, but no damage between
     those two frames. Raises as ``read_meta``.

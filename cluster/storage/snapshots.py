@@ -1,6 +1,6 @@
 """The snapshots in a data directory: written, read, sent and received.
 
-Runs in the bulk worker, except at the start.
+This code runs in the bulk worker thread, except during startup.
 
 An older snapshot is never used instead of a damaged one: the log between them was
 removed, so acknowledged entries would be missing. A damaged snapshot stops the replica,
@@ -44,8 +44,8 @@ def snapshot_indexes(names: Iterable[str]) -> list[int]:
 class SnapshotStore:
     """The snapshots of one data directory, and the reserved disk space for the next.
 
-    Invariant: only the newest snapshot is needed. Older ones are removed only after it
-    was written completely, or verified.
+    Invariant: only the newest snapshot is needed. Older snapshots are removed only
+    after the newest was written completely or, if it came from a peer, verified.
     """
 
     def __init__(self, files: Files) -> None:

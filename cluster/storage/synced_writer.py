@@ -1,7 +1,8 @@
 """Writes a large file without delaying the log.
 
 A sync of the log waits for everything in the disk's queue. So a large file is written
-in slices and synced every few MiB, and no sync waits for more than that.
+in slices and synced every few MiB, and a sync of the log never waits for more than
+those few MiB.
 """
 
 from contextlib import suppress
@@ -15,8 +16,8 @@ SYNC_EVERY_BYTES = 4 * 1024 * 1024
 class SyncedWriter:
     """A temporary file, which gets its real name once all of it is on disk.
 
-    Call ``publish`` or ``abort`` at the end. The next start removes what a crash
-    leaves.
+    Call ``publish`` or ``abort`` at the end. If a crash leaves the temporary file
+    behind, the next start removes it.
     """
 
     def __init__(self, files: Files, name: str) -> None:

@@ -5,10 +5,11 @@
 3. After a failed write or sync, the end of the file is unknown, and a later sync may
    wrongly succeed. So the log is unusable from then on. The process must end, and
    recovery reads what is really on the disk.
-4. An exception are the errors in `exhaustion`, such as a full disk. Then the same call
-   must be repeated until it succeeds, before any other but ``drop_before``. It first
-   cuts the file to the length that was synced, and with it all pages that the failed
-   sync may have marked as clean. Then it writes the batch anew.
+4. Rule 3 does not apply to the errors in `exhaustion`, such as a full disk. After such
+   an error, the same call must be repeated until it succeeds; only ``drop_before`` may
+   be called in between. The repeated call first truncates the file to its synced
+   length, which discards all pages that the failed sync may have marked as clean. Then
+   it writes the batch again.
 """
 
 import errno
@@ -63,14 +64,15 @@ class Wal:
         # deletion is not synced yet.
         self._dropped_sequence = 0
         self._failure: BaseException | None = None
-        # Bytes of the log found at the start and written since; never decreases.
+        # The size of the log at startup, plus all bytes written since. It never
+        # decreases.
         self.bytes_written = sum(segment.size_bytes for segment in self._segments)
 
     @classmethod
     def recover(
         cls, files: Files, limits: Limits | None = None
     ) -> tuple[Wal, Recovered]:
-        """Read the log, cut off an unfinished write, and return the log for writing.
+        """Read the log, truncate an unfinished write, and return the log for writing.
 
         Raises DiskCorrupt if the disk does not hold what was synced to it. Raises
         StartRefused if a newer version wrote the files, or the disk is too full to
@@ -93,7 +95,7 @@ class Wal:
     def write(self, records: Sequence[Record]) -> None:
         """Return once all ``records`` are on disk.
 
-        Raises OSError if the write or the sync fails. Every later call then fails too,
+        Raises OSError if the write or the sync fails. Every later call then also fails,
         unless the error was temporary, such as a full disk. In that case, repeat the
         same call (rule 4 at the top of this file).
 
@@ -109,9 +111,7 @@ class Wal:
         self._guarded(lambda: self._rotate(identity))
 
     def drop_before(self, index: int) -> None:
-        """Remove segments that have only entries before ``index``, but never the
-        newest.
-        """
+        """Remove segments whose entries all precede ``index``, except the newest."""
         self._guarded(lambda: self._drop_before(index))
 
     def close(self) -> None:

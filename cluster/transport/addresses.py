@@ -1,4 +1,4 @@
-"""The addresses of peers, and their names resolved within a deadline."""
+"""Keeps the addresses of peers, and resolves their host names within a deadline."""
 
 import asyncio
 import socket
@@ -66,8 +66,8 @@ class AddressBook:
 
     1. The address that the peer announced in its handshake, then the one in our
        settings. The announced address may be newer, but it may also be valid only on
-       the peer's host (``localhost``). For either, a DNS cache may return an outdated
-       IP address.
+       the peer's host (``localhost``). For both addresses, a DNS cache may return an
+       outdated IP address.
     2. The host from which the peer has connected to us. This finds a peer that has
        moved. Behind a NAT, however, that host is only a gateway.
     3. The IP addresses at which other members reach the peer.
@@ -144,11 +144,11 @@ class AddressBook:
 
 
 class Resolver:
-    """Resolves one peer's names, again for each attempt.
+    """Resolves one peer's host names, without caching, for each attempt to connect.
 
     Invariant: at most one lookup per name is in progress. The system's resolver cannot
     be interrupted, and may take much longer than our deadline. So the next attempt
-    waits for the same answer instead of using another thread.
+    waits for the pending lookup instead of using another thread.
     """
 
     def __init__(self, deadline_s: float) -> None:
@@ -183,8 +183,8 @@ class Resolver:
 def _start_lookup(host: str, port: int) -> Future[list[Any]]:
     """Ask the system's resolver in a new thread. Raises OSError.
 
-    The loop's threads are too few: libuv runs two lookups at a time, and uvloop queues
-    even a connection to an IP address behind them.
+    The event loop's own thread pool is too small. libuv runs only two lookups at a
+    time, and uvloop makes even a connection to an IP address wait behind those lookups.
     """
     answer: Future[list[Any]] = Future()
     answer.set_running_or_notify_cancel()
@@ -194,7 +194,7 @@ def _start_lookup(host: str, port: int) -> Future[list[Any]]:
             answer.set_result(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
         except (OSError, UnicodeError) as error:
             # Names under `localhost` mean this machine (RFC 6761), but many systems
-            # know only those in their hosts file.
+            # resolve only the names that their hosts file lists.
             if f".{host.lower()}".endswith((".localhost", ".localhost.")):
                 ipv4, ipv6 = ("127.0.0.1", port), ("::1", port, 0, 0)
                 answer.set_result([(socket.AF_INET, ipv4), (socket.AF_INET6, ipv6)])

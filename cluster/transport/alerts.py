@@ -1,8 +1,8 @@
 """Lets a peer know why its certificate is refused.
 
-OpenSSL makes a TLS alert for that. But asyncio and uvloop close the connection when the
-handshake fails, without sending it. So the peer could not tell a refused certificate
-from a broken network.
+OpenSSL creates a TLS alert with the reason. But when the handshake fails, asyncio and
+uvloop close the connection without sending that alert. So the peer could not tell a
+refused certificate from a broken network.
 """
 
 import ssl
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Outcome:
-    """The error of one TLS handshake that we accepted, if it has failed."""
+    """Holds the error, if any, of the TLS handshake on one incoming connection."""
 
     error: ssl.SSLError | None = None
 

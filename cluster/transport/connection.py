@@ -42,7 +42,7 @@ class Connection(asyncio.Protocol, ABC):
         remote: str,
         on_frame: Callable[[str, bytes], None] | None,
     ) -> None:
-        """Without ``on_frame``, the peer must send no frames."""
+        """If ``on_frame`` is None, any frame from the peer ends the connection."""
         self.peer = ""
         self.remote = remote
         # Why the handshake failed; None while it has not.
@@ -71,7 +71,7 @@ class Connection(asyncio.Protocol, ABC):
 
     @abstractmethod
     def _on_established(self, established: Established) -> None:
-        """The handshake is over."""
+        """Called once the handshake has succeeded."""
 
     @abstractmethod
     def _on_refused(self, reason: str) -> None:
@@ -87,14 +87,15 @@ class Connection(asyncio.Protocol, ABC):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin the handshake, under its deadline."""
-        # A cast, since uvloop's transports do not inherit from asyncio's classes.
+        # The cast is needed because uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         if self.is_closing:
             # The connection was ended while it was still being set up.
             self._transport.abort()
             return
         sock = transport.get_extra_info("socket")
-        with suppress(OSError):  # macOS refuses options after a reset.
+        # macOS refuses socket options once the peer has reset the connection.
+        with suppress(OSError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._timer = self._loop.call_at(self._late_at_s, self._late)
         tls = transport.get_extra_info("ssl_object")
@@ -143,9 +144,9 @@ class Connection(asyncio.Protocol, ABC):
             self.ended.set_result(None)
 
     def end(self, reason: Reason | None = None, detail: str = "") -> None:
-        """End at once, and drop unsent bytes; count and report a reason, if given.
+        """Close at once, and drop unsent bytes. A ``reason`` is counted and reported.
 
-        ``connection_lost`` follows in a later turn of the loop.
+        ``connection_lost`` follows in a later iteration of the event loop.
         """
         if self.is_closing:
             return
@@ -158,7 +159,10 @@ class Connection(asyncio.Protocol, ABC):
             self._transport.abort()
 
     def send(self, frame: bytes) -> bool:
-        """Queue a frame. False if the link has ended; a full buffer ends it."""
+        """Queue a frame; return False if the link has ended.
+
+        A frame that does not fit into the send buffer ends the link.
+        """
         if self.is_closing or self.established is None or self._transport is None:
             return False
         waiting_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()

@@ -10,11 +10,10 @@ MAX_DETAIL_CHARACTERS = 300
 
 @dataclass(slots=True)
 class LinkCounters:
-    """Counts since the start.
+    """Counts the links' connections, frames and bytes since the process started.
 
-    ``on_rejected(reason, remote)`` is called for each connection that we refuse or end.
-    The text of the reason begins with its label (a `Reason`), then comes a colon and a
-    detail.
+    ``on_rejected(text, remote)`` is called for each connection that we refuse or end.
+    ``text`` is a `Reason`, followed by a colon and a detail if there is a detail.
     """
 
     on_rejected: Callable[[str, str], None]
@@ -27,7 +26,8 @@ class LinkCounters:
     bytes_in: int = 0
     # Refused or ended connections, by `Reason`.
     refused: dict[str, int] = field(default_factory=dict)
-    # The connections that exist now. Only the copy from ``TcpLinks.stats`` has these.
+    # The numbers of connections that exist now. These fields are filled in only in the
+    # copy that ``TcpLinks.stats`` returns.
     outgoing_up: int = 0
     incoming_up: int = 0
     unauthenticated: int = 0

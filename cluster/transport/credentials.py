@@ -1,10 +1,10 @@
 """The keys and certificates of this replica, read from their files when those change.
 
-So a key is rotated, and a certificate renewed, without a restart and without a broken
-link. While a file is invalid, for example half written, the last valid keys and
-certificates stay in use, and the log reports the invalid file.
+This lets an operator rotate a key or renew a certificate without a restart, and without
+breaking any link. While a file is invalid, for example half written, the last valid
+keys and certificates stay in use, and the log reports the invalid file.
 
-With `TlsAndKey`, a file that does not exist has a meaning:
+With `TlsAndKey`, the files that exist determine how peers are authenticated:
 
     key file   certificates   in force
     there      there          certificates, and the key for peers without certificates
@@ -76,11 +76,12 @@ class _Certificates:
 
 @dataclass(frozen=True, slots=True)
 class _Offered:
-    """A changed certificate that peers have not accepted yet."""
+    """A new certificate that is not in use yet, since no peer has accepted it."""
 
     certificates: _Certificates
-    # This context also trusts the former authorities, since peers may still have
-    # certificates from them.
+    # The TLS context for outgoing connections with the new certificate. It also trusts
+    # the former certificate authorities, since peers may still have certificates from
+    # them.
     dialling: ssl.SSLContext
 
 
@@ -92,9 +93,9 @@ class Credentials:
     """Holds the keys and certificates in use, and new ones not yet tested on peers.
 
     A new certificate, or a new first key in the key file, does not replace the old one
-    at once. It is first "offered": outgoing connections try the new one, and fall back
-    to the old one. Once a peer has accepted it and none refuses it, `trials` calls
-    ``settle`` to make the switch.
+    at once. It is first "offered": outgoing connections try the new credential, and
+    fall back to the old one. Once a peer has accepted the new credential and no peer
+    refuses it, `trials` calls ``settle`` to make the switch.
 
     Until then, we present the old certificate on incoming connections. We accept the
     old and the new keys, and trust the old and the new certificate authorities.
@@ -119,7 +120,7 @@ class Credentials:
         self._key_file: Path | None = None
         self._certificates: _Certificates | None = None
         self._offered: _Offered | None = None
-        # How connections without TLS are secured; None: they are refused.
+        # How connections without TLS are secured. If this is None, they are refused.
         self._without_tls: SharedKeys | NoSecurity | None = None
         self._offered_keys: SharedKeys | None = None
         if isinstance(security, TlsAndKey):
@@ -222,7 +223,8 @@ class Credentials:
             self._stamp, self._look_again_at_s = stamp, None
             problem = "; ".join(self._read())
             # Call the private ``_accepts()``. The public ``accepts()`` would check the
-            # files again, and could report a newer change before this one.
+            # files again, and could report a newer change of the files before we have
+            # reported this change.
             self._on_read(problem, self._accepts())
         return self
 
@@ -247,7 +249,7 @@ class Credentials:
         self.look()
 
     def _recheck_flaw(self) -> None:
-        """Check the dates again: the certificate may have become valid meanwhile."""
+        """Recheck a faulty certificate, whose validity period may have begun by now."""
         present, now_s = self._certificates, time.monotonic()
         if present is None or not present.flaw or now_s < self._recheck_flaw_at_s:
             return
@@ -380,7 +382,7 @@ def _stamp(files: tuple[Path, ...]) -> Stamp:
     for path in files:
         try:
             status = path.stat()
-        except OSError:  # missing, or being replaced
+        except OSError:  # The file is missing, or is being replaced.
             stamp.append(())
             continue
         content = (status.st_ino, status.st_mtime_ns, status.st_size)

@@ -80,7 +80,10 @@ class Dialer:
             self._report("peer is reached again", {"peer": self._peer})
 
     def hurry(self) -> None:
-        """Dial now unless connected: the peer has dialled us, or has a new address."""
+        """Redial at once, skipping the back-off, unless we are connected.
+
+        Called when the peer has dialled us, or has a new address.
+        """
         if self._race is not None:
             self._race.restart()
         elif self._link is None or self._link.is_closing:
@@ -133,7 +136,7 @@ class Dialer:
             return
         try:
             found = await self._resolver.resolve(configured)
-        except OSError, UnicodeError:  # also a TimeoutError
+        except OSError, UnicodeError:  # OSError includes TimeoutError.
             found = []
         self.has_moved = all(one.address != link.address for one in found)
 

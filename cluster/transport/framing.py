@@ -1,4 +1,4 @@
-"""Frames on a byte stream: four bytes of length (big endian), then the body. Pure."""
+"""Frames on a byte stream: four bytes of length (big endian), then the body."""
 
 PREFIX_BYTES = 4
 
@@ -59,5 +59,5 @@ class FrameReader:
 
     @property
     def pending_bytes(self) -> int:
-        """Bytes of an incomplete frame."""
+        """The number of buffered bytes that do not form a complete frame yet."""
         return len(self._buffer) - self._at

@@ -6,17 +6,20 @@
                    -- {hello_i} -------------->  judges hello
     link is up    <-- {verdict} ---------------  link is up
 
-Messages in braces are sealed in shared-key mode, with one key per direction. Both keys
-are derived from the shared key and an ephemeral X25519 exchange, salted with the hash
-of all readable bytes: nonces, node ids, version, mode. So
+In shared-key mode, the messages in braces are encrypted and authenticated ("sealed"),
+with one key per direction. Both keys are derived from the shared key and an ephemeral
+X25519 exchange, salted with the hash of all plaintext bytes: nonces, node ids, version,
+mode. This has two consequences:
 
-1. an answer that opens proves that the responder has the shared key, in this
-   connection, and hello_i proves the same of the initiator,
-2. a recorded session cannot be opened later (forward secrecy).
+1. If hello_r can be decrypted, the responder has the shared key and is not replaying
+   another connection. hello_i proves the same of the initiator.
+2. A recorded session cannot be decrypted later, even with the shared key (forward
+   secrecy).
 
 With the shared key, a process can pose as any member. In TLS mode, certificates contain
 the node id, which prevents that. A read replica has a key that is derived from the
-shared key, or a certificate for READER_ID. Neither is accepted under a member's id.
+shared key, or a certificate for READER_ID. Neither credential is accepted with a
+member's id.
 
 A side that refuses the other's hello sends the reason, in place of hello_i or in the
 verdict.
@@ -118,7 +121,8 @@ class Share:
         try:
             return self._private.exchange(X25519PublicKey.from_public_bytes(point))
         except ValueError:
-            # A point of small order would give a result that anyone can compute.
+            # The peer's public key is a point of small order, so anyone could compute
+            # the resulting secret.
             raise HandshakeFailed(Reason.FORGED, "a degenerate point") from None
 
 
@@ -232,7 +236,7 @@ class Responder:
 
     @property
     def has_answered(self) -> bool:
-        """True once this side has answered an offer."""
+        """True once this side has answered the initiator's first message."""
         return self._ends is not None
 
     def receive(self, message: bytes) -> Step:

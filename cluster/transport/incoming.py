@@ -1,6 +1,7 @@
 """A connection that we accepted: after the handshake we only receive on it.
 
-The exception is a read replica, which has no port: its one connection goes both ways.
+The exception is a connection from a read replica. A read replica has no Raft port, so
+its single connection carries frames in both directions.
 """
 
 from collections.abc import Callable
@@ -14,7 +15,8 @@ from cluster.transport.settings import LinkLimits, Security
 class IncomingLink(Connection):
     """Receives the frames of one peer. Ends if nothing arrives for ``silence_s``.
 
-    ``security`` is set from the connection's first byte, before the connection is made.
+    The listener sets ``security`` before ``connection_made`` is called. It sees from
+    the connection's first byte whether the peer uses TLS.
     """
 
     security: Security

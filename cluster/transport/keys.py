@@ -30,7 +30,7 @@ MAX_FILE_BYTES = 16_384
 
 @dataclass(frozen=True, slots=True)
 class SharedKey:
-    """A secret of 32 bytes. On the wire and in messages its id stands for it."""
+    """A secret of 32 bytes. Handshakes and error messages show only its ``key_id``."""
 
     secret: bytes = field(repr=False)
 
@@ -44,7 +44,7 @@ class SharedKey:
         return hashlib.sha256(self.secret).digest()[:KEY_ID_BYTES]
 
     def for_readers(self) -> SharedKey:
-        """Return the read key that belongs to this Raft key."""
+        """Derive the key for read replicas from this Raft key."""
         return SharedKey(hmac.digest(self.secret, READ_LABEL, "sha256"))
 
 
@@ -54,7 +54,10 @@ def generate_key() -> str:
 
 
 def read_keys_text(raft_keys: str, source: str = "the Raft key") -> str:
-    """Return the read replicas' key file, for a Raft key file. Raises ConfigError."""
+    """Convert a Raft key file's text into the key file for read replicas.
+
+    Raises ConfigError.
+    """
     derived = (key.for_readers() for key in parse_keys(raft_keys, source))
     return "".join(f"{_line(READ_PREFIX, key.secret)}\n" for key in derived)
 
@@ -157,7 +160,8 @@ def key_file_text(path: Path) -> str:
     if len(content) > MAX_FILE_BYTES:
         raise ConfigError(f"key file {path} is longer than {MAX_FILE_BYTES} bytes")
     try:
-        # Shells of Windows save output as UTF-16, and editors add a byte-order mark.
+        # Detect the encoding: Windows shells save output as UTF-16, and editors may add
+        # a byte-order mark.
         return content.decode(json.detect_encoding(content))
     except UnicodeDecodeError:
         raise ConfigError(f"key file {path} is not text") from None

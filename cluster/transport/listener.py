@@ -1,8 +1,8 @@
 """The Raft port: accepts connections, and limits how many are unauthenticated.
 
-asyncio's own server does not suit. It reports a TLS connection only after its
-handshake, so their number could not be limited. And without free descriptors it stops
-accepting for a second, or for good on some systems.
+We cannot use asyncio's own server. It reports a TLS connection only after the
+handshake, so we could not limit the number of pending handshakes. And when file
+descriptors run out, it stops accepting for a second, or permanently on some systems.
 """
 
 import asyncio
@@ -27,13 +27,15 @@ from cluster.transport.verdicts import why_untrusted
 from cluster.transport.wire import encode_alert
 
 BACKLOG = 128
-# The limit keeps a burst of new connections from blocking the event loop.
+# The most connections to accept in one iteration of the event loop, so that a burst of
+# new connections does not block the loop.
 ACCEPTS_PER_TURN = 64
 ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
 NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 # The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake never begins
-# with this byte, since it would announce a frame of 350 MB.
+# with this byte, since as the first byte of a length it would announce a frame of 350
+# MB.
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
@@ -132,7 +134,7 @@ class Listener:
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
         self._retries: set[asyncio.TimerHandle] = set()
-        # This lock lets only one TLS handshake start per turn of the event loop.
+        # This lock lets only one TLS handshake start per iteration of the event loop.
         self._agreeing = asyncio.Lock()
         for sock in sockets:
             self._loop.add_reader(sock, self._accept, sock)
@@ -234,7 +236,7 @@ class Listener:
     async def _first_byte(self, sock: socket.socket) -> bytes:
         """Return the first byte, and leave it in the socket.
 
-        Raises HandshakeFailed if the other side closes before.
+        Raises HandshakeFailed if the other side closes without sending anything.
         """
         readable = asyncio.Event()
         self._loop.add_reader(sock, readable.set)
@@ -252,9 +254,9 @@ class Listener:
         return first
 
     async def _turn(self) -> None:
-        """Wait so that only one TLS handshake starts per turn of the event loop.
+        """Wait so that only one TLS handshake starts per event loop iteration.
 
-        A TLS handshake takes milliseconds of CPU time. Many handshakes in one turn
+        A TLS handshake takes milliseconds of CPU time. Many handshakes in one iteration
         could block the loop for as long as an election timeout.
         """
         async with self._agreeing:
@@ -267,7 +269,8 @@ def _refuse(sock: socket.socket, *, is_tls: bool) -> NoReturn:
     Raises HandshakeFailed.
     """
     with suppress(OSError):
-        # Closing a socket with unread bytes could discard our answer.
+        # Read the peer's first message: closing a socket that has unread bytes sends a
+        # TCP reset, which could discard our answer.
         sock.recv(HELLO_BYTES)
         sock.send(
             TLS_REFUSED if is_tls else framed(encode_alert(Reason.OTHER_SECURITY))

@@ -1,6 +1,7 @@
 """A connection that we dialled: after the handshake we only send on it.
 
-The exception is a read replica, which has no port: its one connection goes both ways.
+The exception is the connection of a read replica. A read replica has no Raft port, so
+its single connection carries frames in both directions.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ LOOKS_PER_SILENCE = 4
 
 
 class OutgoingLink(Connection):
-    """Sends frames to one peer; frames of one event loop turn share one write.
+    """Sends frames to one peer; each event loop iteration makes one write.
 
     The peer sends nothing on this connection, so a dead peer shows only when we send.
     The link ends if, for ``silence_s``, our kernel accepts none of the waiting bytes,
@@ -105,7 +106,7 @@ class OutgoingLink(Connection):
         self._on_down(self)
 
     def _look(self, due_at_s: float) -> None:
-        """End the link if bytes wait and the kernel has accepted none for too long."""
+        """End the link if the kernel has accepted no queued bytes for too long."""
         if self.is_closing or self._transport is None:
             return
         now_s = self._loop.time()

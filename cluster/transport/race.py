@@ -1,7 +1,8 @@
-"""One round of attempts to connect to a peer, at all addresses where it may be.
+"""Tries to connect to a peer at all of its possible addresses.
 
-The attempts overlap, as in RFC 8305 ("Happy Eyeballs"): a name may lead to the peer's
-former address for as long as a resolver caches it, and nothing may answer there.
+The attempts overlap, as in RFC 8305 ("Happy Eyeballs"). Waiting for one address at a
+time would be slow: a host name may resolve to the peer's former address for as long as
+a resolver caches it, and nothing may answer there.
 """
 
 import asyncio
@@ -26,7 +27,8 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# The next attempt starts when the last one has made no progress for this long.
+# The next connection attempt starts when the previous attempt has made no progress for
+# this long.
 NEXT_ATTEMPT_S = 0.2
 
 # OpenSSL's name for the alert that a peer without certificates sends.
@@ -47,7 +49,7 @@ _ANOTHER_NODE = (Reason.OWN_ID, Reason.OTHER_NODE)
 
 @dataclass(slots=True, eq=False)
 class _Attempt:
-    """An attempt to connect to one address, which a name may have resolved to."""
+    """An attempt to connect to one IP address and port of the peer."""
 
     address: Address
     resolved: Resolved | None = None
@@ -114,7 +116,8 @@ class Race:
     def problem(self) -> Trouble:
         """Why the peer was not reached.
 
-        If several attempts have failed, this prefers one that got an answer.
+        If several attempts have failed, this prefers an attempt at which something
+        answered.
         """
         if not self._problems:
             return Trouble("it is not in our peer list, and has not sent its address")
@@ -226,7 +229,7 @@ class Race:
         for way in self._ways():
             try:
                 sock = await self._connect(attempt.resolved)
-            except OSError as error:  # also a TimeoutError
+            except OSError as error:  # OSError includes TimeoutError.
                 self._note(attempt, Trouble(_system_text(error)))
                 return False
             problem = await self._secure(attempt, sock, way)
@@ -266,7 +269,7 @@ class Race:
         link.address = attempt.resolved.address
         link.on_accepted = lambda: self._win(attempt)
         try:
-            # No name for SNI: certificates are checked by node id.
+            # Send no server name (SNI), since certificates are checked by node id.
             async with asyncio.timeout(self._limits.handshake_s):
                 await self._loop.create_connection(
                     lambda: link,
@@ -322,5 +325,6 @@ class Race:
 def _system_text(error: OSError) -> str:
     if isinstance(error, TimeoutError):
         return "no answer"
-    # asyncio puts a text of its own into strerror.
+    # Use the system's text for the errno, since asyncio replaces ``strerror`` with its
+    # own text.
     return (os.strerror(error.errno) if error.errno else str(error)).lower()

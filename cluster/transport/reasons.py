@@ -1,5 +1,6 @@
-"""The reasons to refuse or end a connection: a fixed set, since metrics have them as
-labels.
+"""The reasons to refuse or end a connection.
+
+The set is fixed, because metrics use the reasons as labels.
 """
 
 from enum import StrEnum
@@ -10,7 +11,7 @@ class Reason(StrEnum):
 
     # Too many connections have not finished their handshake.
     FULL = "unauthenticated_full"
-    # The first bytes are not a handshake of ours.
+    # The first bytes are not the start of our handshake protocol.
     GARBAGE = "garbage"
     OTHER_VERSION = "other_version"
     # One side uses keys or TLS and the other does not.
@@ -19,7 +20,7 @@ class Reason(StrEnum):
     OWN_ID = "own_id"
     # The peer wanted to reach another node: its peer list has a wrong address.
     OTHER_NODE = "other_node"
-    # Not one of our peers.
+    # The other side's node id is not in our peer list.
     UNKNOWN_NODE = "unknown_node"
     UNKNOWN_KEY = "unknown_key"
     # The certificate is valid, but for another node id.
@@ -32,7 +33,8 @@ class Reason(StrEnum):
     ENDED = "handshake_ended"
     # One side refused the other's hello.
     HELLO_REFUSED = "hello_refused"
-    # The other side closed, and sent a reason, which is not authenticated.
+    # The other side closed the connection with an unauthenticated message that gives
+    # its reason.
     ALERT = "peer_alert"
     TOO_LONG = "frame_too_long"
     # The content of a frame is invalid.
@@ -43,7 +45,7 @@ class Reason(StrEnum):
     UNEXPECTED = "unexpected_bytes"
     # Nothing arrived for too long.
     SILENT = "silent"
-    # The kernel accepted no byte of ours for too long.
+    # The kernel accepted none of our outgoing bytes for too long.
     STUCK = "stuck"
     # The peer reads more slowly than we send.
     BUFFER_FULL = "buffer_full"

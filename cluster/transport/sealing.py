@@ -1,8 +1,9 @@
-"""Encrypts frames after the handshake, by an AEAD with a counter, or not at all. Pure.
+"""Encrypts frames after the handshake, with an AEAD cipher and a counter as nonce.
 
 ChaCha20-Poly1305 is constant-time, and fast without AES instructions. AES-GCM would
-gain little: for a small frame both take about a microsecond on a server, and for 256
-KiB 14 instead of 51, a sixth of a percent of a core at our highest write rate.
+gain little. On a server, both ciphers take about a microsecond for a small frame. For
+256 KiB, AES-GCM takes 14 microseconds instead of 51, which would save a sixth of a
+percent of a core at our highest write rate.
 """
 
 from typing import Protocol
@@ -36,7 +37,7 @@ class Opener(Protocol):
 
 
 class Plain:
-    """Does nothing: for loopback, and for TLS, which encrypts by itself."""
+    """Leaves frames unencrypted: for loopback, and for TLS, which encrypts itself."""
 
     overhead_bytes = 0
 
@@ -50,7 +51,7 @@ class Plain:
 
 
 class AeadSealer:
-    """Seals with the key of one direction.
+    """Encrypts and authenticates the frames of one direction of a connection.
 
     Invariant: each nonce is used once, since the key belongs to one direction of one
     connection, and the counter only grows.
@@ -68,7 +69,7 @@ class AeadSealer:
 
 
 class AeadOpener:
-    """Opens what the other side's AeadSealer sealed.
+    """Verifies and decrypts the frames from the other side's `AeadSealer`.
 
     The counter is not sent. So a frame fails authentication if frames were repeated,
     dropped, reordered, or reflected to their sender.

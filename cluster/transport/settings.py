@@ -22,7 +22,7 @@ class NoSecurity:
 
 @dataclass(frozen=True, slots=True)
 class SharedKeys:
-    """Keys that the members share. The first one is used to dial; all are accepted.
+    """Keys that the members share. We dial with the first key, and accept all.
 
     A process with one of the keys can pose as any member. To rotate: append the new key
     on every replica, then move it to the front on every replica, then remove the old
@@ -62,8 +62,8 @@ class TlsAndKey:
 
     This lets replicas switch from the key to certificates, or back, one at a time.
     Replicas prefer certificates. While they accept the key, a process that has the key
-    can pose as any member; deleting the key file ends that. The module `credentials`
-    says what missing files mean.
+    can pose as any member; delete the key file to prevent that. The module
+    `credentials` says what missing files mean.
     """
 
     tls: Tls
@@ -92,7 +92,8 @@ class LinkLimits:
     hello_bytes: int = 4 * KIB
     # If more bytes than this wait to be sent to a peer, its link ends.
     buffer_bytes: int = 16 * MIB
-    # The most connections in their handshake; further ones are closed at once.
+    # The most incoming connections that may be in their handshake at once. Further
+    # connections are closed immediately.
     unauthenticated: int = 64
     handshake_s: float = 3.0
     # The connect timeout for each address; a name may have several.
@@ -103,7 +104,7 @@ class LinkLimits:
     silence_s: float = 4.0
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
-    # A link that was up this long resets the back-off.
+    # Once a link has been up for this long, the back-off for redialling is reset.
     lasted_s: float = 1.0
     # Connections that use the shared key are replaced by TLS connections one at a time,
     # with at least this pause in between.
@@ -124,7 +125,8 @@ class LinkConfig:
 
     node_id: str
     peers: Mapping[str, Address]
-    # None for a read replica, which only dials.
+    # The address of our Raft port. None for a read replica, which has no port and only
+    # dials.
     bind: Address | None
     security: Security | TlsAndKey
     limits: LinkLimits = field(default_factory=LinkLimits)

@@ -4,8 +4,8 @@
    receives only on those that it accepted. So two replicas have two independent
    connections, and frames may arrive before ``on_connected`` and after
    ``on_disconnected``.
-2. A frame may be lost when a connection breaks. It is never repeated, and never
-   overtaken by a later one.
+2. A frame may be lost when a connection breaks. A frame is never sent twice, and never
+   overtaken by a later frame.
 3. When a peer connects again, its former connection ends first, and delivers nothing
    afterwards.
 4. A read replica has no port. It dials each member, and that connection goes both ways.
@@ -69,7 +69,8 @@ class TcpLinks:
         self._credentials = Credentials(
             config.security, config.node_id, self._credentials_read
         )
-        # How peers could authenticate when the files were last read.
+        # The kinds of credentials (``certificate``, ``key``) that we accepted from
+        # peers when the files were last read.
         self._in_force: tuple[str, ...] = ()
         self._trials = Trials(
             config.node_id,
@@ -104,10 +105,10 @@ class TcpLinks:
         self._closing = False
         # If port 0 was requested, this is the real port after ``start``.
         self.port = config.bind[1] if config.bind else 0
-        # Why the present files cannot be used; empty if they can.
+        # Why the current key or certificate files cannot be used; empty if they can.
         self._unusable = ""
-        # Maps ``certificate`` or ``key`` to the reason why peers refuse the new one.
-        # The reason is empty if no peer has refused it yet.
+        # Maps ``certificate`` or ``key`` to the reason why peers refuse our new
+        # certificate or key. The reason is empty if no peer has refused it yet.
         self._opinions: dict[str, str] = {}
         # This call must come last: if the files have just changed, it calls back into
         # this object.
@@ -149,7 +150,7 @@ class TcpLinks:
             self._dial(self._events, peer)
 
     def hint(self, peer: str, address: str) -> None:
-        """Add an address to dial for ``peer``, which another member has told us of."""
+        """Add an address to dial for ``peer``, as reported by another member."""
         if peer in self._dialers and self._book.hint(peer, address):
             self._dialers[peer].hurry()
 
@@ -179,10 +180,10 @@ class TcpLinks:
         self.drop(peer)
 
     def send(self, peer: str, frame: bytes) -> bool:
-        """Queue a frame. False if there is no link, or its buffer is full, which ends
-        it.
+        """Queue a frame for ``peer``.
 
-        Raises ValueError for a frame that is too long.
+        Returns False if there is no link, or if the link's buffer is full. A full
+        buffer also closes the link. Raises ValueError for a frame that is too long.
         """
         if len(frame) > self._config.limits.frame_bytes:
             raise ValueError(f"a frame of {len(frame)} bytes is too long")
@@ -193,7 +194,7 @@ class TcpLinks:
         """End both connections with ``peer``, and dial it again with back-off.
 
         These connections deliver no further frame. ``on_disconnected`` is called in a
-        later turn of the event loop.
+        later iteration of the event loop.
         """
         for links in (self._outgoing, self._incoming, self._readers):
             if (link := links.get(peer)) is not None:
@@ -240,7 +241,8 @@ class TcpLinks:
     def files_error(self) -> str:
         """Why the current key or certificate files are rejected; empty if they are not.
 
-        The former content of rejected files stays in use.
+        While the files are rejected, the keys and certificates that were loaded before
+        stay in use.
         """
         self._credentials.look()
         refused = [self._opinions.get(name, "") for name in self._credentials.offered]
@@ -258,13 +260,14 @@ class TcpLinks:
         return self._credentials.flaw
 
     def accepts(self) -> tuple[str, ...]:
-        """Return how peers can authenticate now: ``certificate``, ``key``, both or
-        nothing; the best first.
+        """Return the credentials that peers may use now, the best first.
+
+        The result contains ``certificate``, ``key``, both, or neither.
         """
         return self._credentials.accepts()
 
     def secured_by(self) -> dict[str, str]:
-        """Return, by peer, what authenticates our connection to it."""
+        """Map each connected peer to its link's credential: certificate or key."""
         found = {peer: name_of(link.security) for peer, link in self._outgoing.items()}
         return found | {p: name_of(link.security) for p, link in self._readers.items()}
 

@@ -1,8 +1,8 @@
-"""TLS contexts from files, with a clear message for each mistake, and names in
-certificates.
+"""Builds TLS contexts from files, and reads the node ids in certificates.
 
-A certificate must contain the node id literally. Host names are not checked: OpenSSL
-would accept wildcards, and a replica keeps its id when its address changes.
+Each kind of mistake in the files gets its own error message. A certificate must contain
+the node id literally. Host names are not checked: OpenSSL would accept wildcards, and a
+replica keeps its id when its address changes.
 """
 
 import codecs
@@ -21,7 +21,7 @@ from cluster.transport.verdicts import why_untrusted
 
 _AUTHORITIES = "TLS CA file"
 _BEGIN = b"-----BEGIN"
-# Raised for a certificate that is not well formed.
+# The exceptions that `cryptography` raises for a malformed certificate.
 MALFORMED = (
     ValueError,
     x509.DuplicateExtension,
@@ -77,7 +77,7 @@ def trust(context: ssl.SSLContext, authorities: str) -> None:
 
 
 def flaw_of(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> str:
-    """Return why a peer with the same CA file would refuse our certificate, or nothing.
+    """Return why a peer with the same CA file would refuse our certificate, or "".
 
     Both contexts hold our certificate. They run a handshake with each other in memory,
     so the certificate is checked for server and client use, exactly as a peer checks
@@ -106,7 +106,8 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     _check_own_certificate(tls.cert_file, node_id)
 
     def no_passphrase() -> str:
-        # Without this, OpenSSL would ask on the terminal.
+        # Without this callback, OpenSSL would prompt for the passphrase on the
+        # terminal.
         raise ConfigError(
             f"TLS key file {tls.key_file} is encrypted; give one without a passphrase"
         )

@@ -1,16 +1,18 @@
 """Tests whether each connected peer would accept a new connection.
 
 Links live for months, and outlast the certificate or key with which they began. Without
-trials, a wrong certificate or key would show only when a replica restarts, and the
-second restart could cost the quorum.
+these tests (trials), a wrong certificate or key would show only when a replica
+restarts. That replica could not reconnect, and the restart of a second replica could
+then cost the quorum.
 
-A trial is a handshake up to the peer's answer, which comes only if the peer has
-accepted our certificate or knows our key. (With TLS 1.3 the handshake itself proves
+A trial is a handshake up to the peer's first answer, which comes only if the peer has
+accepted our certificate or knows our key. (A completed TLS 1.3 handshake proves
 nothing, as the peer checks our certificate after the handshake has ended on our side.)
-Then the trial disconnects, and the peer's link with us is untouched.
+Then the trial disconnects. Our established links with the peer are not affected.
 
-A changed certificate or key is in force once a peer accepts it and none refuses it. A
-refusal still counts while the peer is away, for example during its restart.
+A changed certificate or key comes into use once a peer accepts it and no peer refuses
+it. A peer's refusal still counts while that peer is disconnected, for example during
+its restart.
 """
 
 import asyncio
@@ -36,8 +38,8 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# A trial is a handshake that only tests our certificate or key. While either is refused
-# or untested, the pause between trials doubles up to this limit.
+# While peers refuse our certificate or key, or have not tested a new one yet, the pause
+# between test handshakes doubles up to this limit.
 RETRY_MAX_S = 5.0
 # If a peer closes the connection without a reason, we try once more after this pause.
 # The peer may just have been shutting down, and not refusing our certificate.
@@ -81,7 +83,7 @@ class Trials:
         # Why peers refuse our new certificate or key. The outer key is ``certificate``
         # or ``key``, and the inner key is the peer's id.
         self._refusals: dict[str, dict[str, str]] = {}
-        # By peer, why a new connection to it would fail.
+        # Maps a peer to the reason why a new connection to it would fail.
         self.problems: dict[str, Trouble] = {}
 
     def hurry(self) -> None:
@@ -131,7 +133,9 @@ class Trials:
             *(self._try(peer, address, ways) for peer, address in addresses.items())
         )
         if self._changed:
-            return  # The answers are about files that have changed since.
+            # The results are outdated, since the credential files have changed
+            # meanwhile.
+            return
         by_peer = dict(zip(addresses, said, strict=True))
         self._note(
             {
@@ -232,4 +236,4 @@ class Trials:
 
 
 class _NoAnswer(Exception):
-    """The peer has said nothing about our certificate or key."""
+    """The test handshake did not show whether the peer accepts our credentials."""

@@ -1,4 +1,4 @@
-"""Why a handshake has failed, in words and as codes.
+"""Explains why a handshake has failed, as a message and as codes.
 
 The side that refuses a certificate knows the exact reason from OpenSSL. The other side
 gets a coarser TLS alert.
@@ -70,7 +70,7 @@ SILENTLY_REFUSED = refused_certificate("the log there says why", is_ours=True)
 
 
 def explained(failed: HandshakeFailed) -> Trouble:
-    """Explain a failed handshake, by the peer's reason if the peer has sent one."""
+    """Explain a failed handshake, using the peer's reason if it has sent a reason."""
     reason = failed.alert or failed.reason
     if reason is Reason.WRONG_CERTIFICATE:
         why = WRONG_NAME if failed.alert else failed.detail
@@ -84,10 +84,11 @@ def explained(failed: HandshakeFailed) -> Trouble:
 
 
 def combined(troubles: Collection[Trouble]) -> Trouble:
-    """Combine the failures of several ways to secure one connection.
+    """Combine the failures of the credentials that were tried for one connection.
 
-    The codes describe at most one refused certificate. The peer's certificate takes
-    precedence over ours, as we know exactly what is wrong with it.
+    The codes describe at most one refused certificate. If both were refused, the peer's
+    certificate takes precedence over ours, as we know exactly what is wrong with the
+    peer's.
     """
     refusals = [one for one in troubles if one.certificate_problem]
     refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)

@@ -1,4 +1,4 @@
-"""The messages of the handshake as bytes. Pure.
+"""Encodes and decodes the messages of the handshake.
 
     offer    initiator -> responder   both node ids, and the kind of authentication
     answer   responder -> initiator   its part of the key exchange, and its hello
@@ -7,8 +7,9 @@
     alert    responder -> initiator   instead of an answer: the reason to close
 
 The offer, the head of the answer, and the alert are not encrypted, and begin with the
-magic and the version. Everything after the head of the answer is sealed. Later versions
-keep the magic, the place of the version, and the alert.
+magic and the version. Everything after the head of the answer is encrypted (see
+`sealing`). Later versions of the protocol must keep the magic bytes, the offset of the
+version, and the format of the alert.
 """
 
 from dataclasses import dataclass
@@ -22,13 +23,14 @@ KEY_ID_BYTES = 8
 NONCE_BYTES = 32
 POINT_BYTES = 32
 REASON_BYTES = 200
-# A message is at most this much longer than the hello in it.
+# A handshake message is at most this many bytes longer than the hello in it.
 OVERHEAD_BYTES = 1_024
 
 _YES = b"\x00"
 _NO = b"\x01"
 
-# The reasons in an alert. The position is the code on the wire.
+# The reasons that an alert can carry. A reason's position in this tuple is its code on
+# the wire.
 ALERTS = (
     Reason.OTHER_VERSION,
     Reason.OTHER_SECURITY,
@@ -58,7 +60,7 @@ class Mode(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """The first message; the last three fields are empty without a shared key."""
+    """The first handshake message. Its last three fields are only for shared keys."""
 
     mode: int
     initiator: str
@@ -77,7 +79,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class AnswerHead:
-    """The unencrypted part of the answer; empty without a shared key."""
+    """The unencrypted part of the answer. Its fields are only for shared keys."""
 
     nonce: bytes = b""
     point: bytes = b""
