@@ -30,7 +30,7 @@ from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 from registry.state.catalog.records import Slot
 from registry.state.catalog.views import Catalog
 
-# The maximum number of status commands in flight.
+# The most status commands in flight at once. Further statuses wait in a queue.
 MAX_STATUS_CHANGES = 256
 RETRY_S = 1.0
 
@@ -38,24 +38,30 @@ RETRY_S = 1.0
 class CheckRenewals:
     """Renews the leases of instances that pass their checks.
 
-    A passed probe renews the lease only if waiting for the next probe would leave more
-    than a third of the lease without a renewal. So the last renewal in the log is never
-    older than a third of the lease, or one interval. A new leader makes its first probe
-    within one interval. That is early enough, because the lease of a checked instance
-    is longer than the time needed to declare it unhealthy.
+    To save writes, not every passed probe renews the lease. A probe renews it only if
+    the last renewal would be older than a third of the lease by the time of the next
+    probe. So the last renewal in the log is never older than a third of the lease, or
+    one probe interval if that is longer.
+
+    A new leader makes its first probe within one interval. That is early enough,
+    because the lease of a checked instance is longer than the time needed to declare it
+    unhealthy.
     """
 
     def __init__(self, context: ReplicaContext, renewer: HeartbeatBatcher) -> None:
         self._context = context
         self._renewer = renewer
-        # The checks in each renewal batch that is not committed yet.
+        # Maps each renewal batch that is not committed yet to the checks whose leases
+        # it renews.
         self._batches: dict[asyncio.Future[Renewed], list[RunningCheck]] = {}
 
     def passed(self, checked: RunningCheck) -> None:
         """Record a passed probe, and renew the lease if a renewal is due."""
         plan = checked.plan
         if plan.lease_s == 0 or checked.judgement.is_expired:
-            return  # The registration is permanent, or a status change will revive it.
+            # A permanent registration needs no renewal, and an expired one is revived
+            # by a status change instead.
+            return
         now_s = self._context.clock.now_s()
         checked.has_passed_since = True
         if now_s >= checked.renew_after_s:
@@ -74,7 +80,10 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """Renew the lease for the last passed probe, as no other may pass soon."""
+        """After a failed probe, make the renewal that an earlier passed probe skipped.
+
+        No other probe may pass before the lease ends.
+        """
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
 
@@ -112,8 +121,9 @@ class StatusChanges:
 
     That way each command is built on the results that the previous command stored. The
     next probe can replace or withdraw a status that is still queued. A command in
-    flight names its generation, so it cannot affect a later registration. A failed
-    proposal is not retried here, because the next probe produces the status again.
+    flight carries the generation of its registration, so it cannot affect a later
+    registration with the same id. A failed proposal is not retried here, because the
+    next probe produces the status again.
     """
 
     def __init__(
@@ -137,7 +147,7 @@ class StatusChanges:
             self._queue.put(checked.key, checked.key)
 
     def withdraw(self, checked: RunningCheck, *, but: Status | None = None) -> None:
-        """Drop the status that is waiting, unless it is the status ``but``."""
+        """Drop the check's queued status, unless that status equals ``but``."""
         if checked.waiting is not None and checked.waiting.status is not but:
             checked.waiting = None
 
@@ -205,7 +215,7 @@ class StatusChanges:
     def _bodies(
         self, checks: Sequence[RunningCheck], slot: Slot, failing: Failing
     ) -> Bodies:
-        """Return the last response body of each check that fails or is about to."""
+        """Return the last response body of each check that is or will be unhealthy."""
         stored = dict(self._catalog.results.bodies_of(checks[0].service_id))
         bodies = []
         for checked in checks:
@@ -224,10 +234,10 @@ class StaleStatuses:
 
     No probe would ever change such a status. The check of an instance's newest
     registration applies to all of its registrations. If that registration ends (say, a
-    new version with a wrong path is rolled back), an older one without a check may
-    become the newest again. That one is kept alive by heartbeats, so the status that
-    the check found no longer applies. The same is true of `starting`, if only that
-    check could have ended it.
+    new version with a wrong path is rolled back), an older registration without a check
+    may become the newest again. The older registration is kept alive by heartbeats, so
+    the `unhealthy` status that the check set no longer applies. The status `starting`
+    is also reset, if only the removed check could have ended it.
     """
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -235,7 +245,7 @@ class StaleStatuses:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def look(self, slot: Slot) -> None:
-        """Queue an instance without a check, if a check may have set its status."""
+        """Queue an unchecked instance's reset, if a check may have set its status."""
         if _is_by_check(slot):
             self._queue.put(slot.instance_key, slot.instance_key)
 
@@ -268,7 +278,8 @@ class StaleStatuses:
 
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
-        # ``_take_back`` skips a registration that itself began as starting.
+        # This may be a false positive. ``_take_back`` skips the instance if its own
+        # registration asked for the status `starting`.
         return True
     is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

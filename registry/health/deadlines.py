@@ -1,7 +1,8 @@
 """Timeouts that share their timers, for probes that begin in groups.
 
 `asyncio.timeout` sets a timer for each use, which is a large part of a probe's cost.
-The clock of uvloop counts whole milliseconds, so a group needs only a few timers.
+The clock of uvloop counts whole milliseconds, so probes that begin together have only a
+few distinct deadlines, and can share a few timers.
 """
 
 import asyncio

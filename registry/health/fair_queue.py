@@ -1,14 +1,18 @@
 """Shares the concurrency limits for probes and second opinions fairly.
 
-It applies ``budgets.fair_share``. Each running probe holds one *place* within a limit.
-The catalog does not store who registered an instance, so a "user" here is a family of
-similar service names (`quotas/census.py`). While all places are taken, a census groups
-their holders once a second into these users:
+Each running probe holds one *place* (a slot) within a limit. When a limit is reached,
+light users may still take places from a small reserve beyond the limit, and heavy users
+must wait (see ``budgets.fair_share``).
 
-1. each of the largest families;
-2. all other families together;
-3. all services that held no place at the last census. This keeps a second leak of
-   ever-new names from taking the whole reserve before the next census finds its family.
+The catalog does not store who registered an instance, so a "user" here is a family of
+similar service names (`quotas/census.py`). While all places are taken, a census once a
+second groups the services that hold places into these users:
+
+1. Each of the largest families is one user.
+2. All other families together are one user.
+3. All services that held no place at the last census are one user. Otherwise a program
+   that keeps registering new service names could take the whole reserve before the next
+   census finds its family.
 
 Checks with a long timeout are counted separately, and get only half of the reserve. So
 they cannot block the ordinary checks for minutes, whatever their names are.
@@ -27,12 +31,13 @@ from registry.state.catalog.limits import with_reserve
 
 CENSUS_EACH_S = 1.0
 MAX_LARGE = 16
-# The maximum number of keys that one call of ``regroup`` moves.
+# The most keys that one call of ``regroup`` moves to another user's queue.
 MAX_MOVED = 256
-# A timeout above Consul's default is long.
+# A probe timeout counts as long if it exceeds this, which is Consul's default.
 LONG_TIMEOUT_S = 10.0
-# Two pseudo-users, and the prefix for long timeouts. No service name can collide with
-# them.
+# ``_SMALL`` is the user for all small families, and ``_NEW`` the user for services that
+# the last census did not see. ``_LONG`` is the prefix for checks with long timeouts. No
+# service name can collide with these values.
 _SMALL, _NEW, _LONG = "?small", "?new", " "
 
 
@@ -42,7 +47,7 @@ def counted_as(service: str, timeout_s: float) -> str:
 
 
 class Places:
-    """One concurrency limit, and which service holds each of its places."""
+    """One concurrency limit, and which service holds each of its slots ("places")."""
 
     def __init__(self, clock: Clock, limit: int) -> None:
         self._clock = clock
@@ -61,7 +66,8 @@ class Places:
     def limit(self, limit: int) -> None:
         """Change the limit.
 
-        Places taken before it is lowered do not use the reserve.
+        If the limit is lowered, places that are already taken beyond the new limit do
+        not count against the reserve.
         """
         if limit < self._limit:
             self._former_limit = self._present_limit()
@@ -69,7 +75,7 @@ class Places:
         self._limit = limit
 
     def take(self, place: Hashable, service: str) -> None:
-        """Count a place until ``give_back``."""
+        """Record that ``service`` holds ``place``, until ``give_back`` is called."""
         self._services[place] = service
         if self._census is not None:
             self._held[self.user_of(service)] += 1
@@ -94,12 +100,12 @@ class Places:
         return not is_refused(own, max(heaviest, default=0), used, limit)
 
     def user_of(self, service: str) -> str:
-        """Return the user that a service is counted under until the next census."""
+        """Return the group ("user") that a service counts in until the next census."""
         family = None if self._census is None else self._census.family_of(service)
         return _like(service, _NEW) if family is None else self._user_of_family(family)
 
     def largest(self) -> Family:
-        """Return the family that holds the most places now."""
+        """Return the family of similar service names that holds the most places now."""
         names = Counter([one.removeprefix(_LONG) for one in self._services.values()])
         census = Census(names.items())
         return max(census, key=attrgetter("weight"), default=Family("", 0.0))
@@ -132,17 +138,18 @@ def _like(name: str, user: str) -> str:
 
 
 class FairQueue[K: Hashable]:
-    """Keys that wait for a place in each of ``limits``, in one queue for each user.
+    """Queues the keys that wait for a free slot in all of the given ``limits``.
 
-    When ``first`` finds no key, the caller must ``regroup``. While keys wait, it must
-    try again within ``CENSUS_EACH_S``.
+    There is one queue for each group of services ("user", see the top of this file).
+    When ``first`` finds no key, the caller must call ``regroup``. While keys wait, the
+    caller must call ``first`` again within ``CENSUS_EACH_S``.
     """
 
     def __init__(self, service_of: Callable[[K], str], *limits: Places) -> None:
         self._service_of = service_of
         self._limits = limits
-        # For each user, the waiting keys and when each began to wait. No queue is
-        # empty.
+        # Maps each user to its waiting keys, and each key to the time when it began to
+        # wait. Empty queues are removed.
         self._queues: dict[tuple[str, ...], OrderedDict[K, float]] = {}
         self._users: dict[K, tuple[str, ...]] = {}
 
@@ -150,7 +157,7 @@ class FairQueue[K: Hashable]:
         return len(self._users)
 
     def put(self, key: K, since_s: float) -> None:
-        """Add a key, unless it is waiting."""
+        """Queue a key, unless it is already queued."""
         if key not in self._users:
             user = self._users[key] = self._user_of(key)
             if user not in self._queues:
@@ -169,7 +176,7 @@ class FairQueue[K: Hashable]:
         self._queues, self._users = {}, {}
 
     def shed(self) -> None:
-        """Remove the oldest key of the user that has the most."""
+        """Drop the oldest key of the longest queue."""
         longest = max(self._queues.values(), key=len)
         self.discard(next(iter(longest)))
 
@@ -188,7 +195,10 @@ class FairQueue[K: Hashable]:
         return found
 
     def regroup(self) -> bool:
-        """Move some keys whose user the census has changed. False if none moved."""
+        """Move keys to another queue if the last census changed their user.
+
+        Moves at most MAX_MOVED keys. Returns False if no key was moved.
+        """
         moved = 0
         for user, queue in list(self._queues.items()):
             while queue and moved < MAX_MOVED:

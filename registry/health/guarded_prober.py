@@ -20,8 +20,8 @@ from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 
 # A probe that exceeds its own timeout by this much is cancelled.
 GRACE_S = 1.0
-# A failure that arrives more than this after its deadline means that the registry was
-# stalled.
+# A failed probe that returns more than this long after its timeout shows that this
+# process was stalled. The failure then does not count against the instance.
 STOOD_STILL_S = 0.1
 LOGGED_EACH_S = 10.0
 
@@ -50,7 +50,10 @@ class GuardedProber:
         return self._probe_one(target)
 
     async def _probe_either(self, own: ProbeTarget, other: ProbeTarget) -> ProbeResult:
-        """Return the better result. A failure names both causes, the other's first."""
+        """Probe both targets, and return the better result.
+
+        If both fail, the result names both causes, beginning with that of ``other``.
+        """
         there, here = await asyncio.gather(*map(self._probe_one, (other, own)))
         best = max(there, here, key=lambda one: (one.passed, one.is_inconclusive))
         if best.passed or best.is_inconclusive:
@@ -71,7 +74,8 @@ class GuardedProber:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            # The probe raised it; this task was not cancelled.
+            # The CancelledError came from inside the probe; this task was not
+            # cancelled.
             return self._defect(target)
         except Exception:
             return self._defect(target)

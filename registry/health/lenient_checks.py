@@ -3,8 +3,9 @@
 A lenient check substitutes for a check that the registry cannot make, so it may fail
 although its service is healthy. A failure unlists the instance only if the instance
 depends on this check: the check has passed before, and no heartbeat has arrived for a
-whole TTL. Otherwise the instance stays listed until its lease ends. Both facts are kept
-only in the leader's memory, so a new leader must learn them again.
+whole TTL. Otherwise the instance stays listed until its lease ends. Earlier passes and
+heartbeat times are kept only in the leader's memory, so a new leader must observe them
+again.
 """
 
 from dataclasses import dataclass
@@ -19,14 +20,14 @@ from registry.state.catalog.records import Slot
 @dataclass(slots=True)
 class _Known:
     checked: RunningCheck
-    # When tracking began. Earlier heartbeats are unknown.
+    # When this leader began to track the check. Earlier heartbeats are unknown.
     since_s: float
     heartbeat_s: float | None = None
     has_passed: bool = False
 
 
 class LenientChecks:
-    """Tracks the instances with a lenient check. Other checks' failures all count."""
+    """Tracks the passes and heartbeats of instances that have a lenient check."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -54,22 +55,23 @@ class LenientChecks:
             known.has_passed = True
 
     def has_heartbeats(self, checked: RunningCheck) -> bool:
-        """True if its check is lenient, and a heartbeat came within the last TTL."""
+        """True if the check is lenient, and a heartbeat came within the last TTL."""
         known = self._of(checked)
         if known is None or known.heartbeat_s is None:
             return False
         return self._clock.now_s() - known.heartbeat_s < (checked.plan.lease_s or inf)
 
     def may_delist(self, checked: RunningCheck, slot: Slot) -> bool:
-        """True if failures of its check may make the instance unhealthy."""
+        """True if failures of this check may make the instance unhealthy."""
         if not checked.plan.is_lenient:
             return True
         known = self._of(checked)
-        # Other registrations at the address may send heartbeats.
+        # If the instance has several registrations, another one may be sending
+        # heartbeats, which we do not track.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
-        # With a short TTL, the other replicas are asked before the check has failed
-        # often enough.
+        # Wait for the configured number of failures. With a short TTL, the other
+        # replicas are asked for their opinion before that number is reached.
         if checked.judgement.failures < checked.plan.failures:
             return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s

@@ -7,21 +7,22 @@
     SUSPECT          the other replicas are asked -> most agree: SetStatus unhealthy
                                                   -> else: "unreachable from a only"
 
-A check that keeps passing without a change is delegated to a worker: see
-``standing_orders``.
+A check that keeps passing without a change is delegated to a worker process, which
+repeats it by itself: see ``standing_orders``.
 
-Each check has its own schedule, judgement and second opinion; ``running_check``
-combines the checks of an instance into one status. Records of machines are checked like
-instances.
+Each check has its own schedule, its own judgement (the count of its passes and
+failures), and its own second opinions from other replicas. ``running_check`` combines
+the checks of an instance into one status. Machines are checked like instances.
 
-The catalog is the only source of truth for a status, and each judgement adopts it,
-whatever changed it. A new leader starts from the catalog alone: counts are at zero, no
-status is reset, and the first probes are spread over one interval. No lease ends before
-its checks have run under this leader (I4): see ``Leadership.postpones``.
+The catalog is the only source of truth for a status, and each judgement adopts the
+catalog's status, whatever has changed that status. A new leader starts from the catalog
+alone: the counts of passes and failures are zero, no status is reset, and the first
+probes are spread over one interval. No lease ends before its checks have run under this
+leader: see ``Leadership.postpones``.
 
 A service's own status report overrides its check: after a heartbeat that says
-unhealthy, the instance stays so until the service reports otherwise or registers again.
-Heartbeats override a lenient check: see ``lenient_checks``.
+unhealthy, the instance stays unhealthy until the service reports otherwise or registers
+again. Heartbeats override a lenient check: see ``lenient_checks``.
 """
 
 import asyncio
@@ -79,11 +80,11 @@ from registry.support.names.addresses import host_port
 from registry.wire.cluster import PartlyReachable
 from registry.wire.limits import LimitUse
 
-# A delay is shortened by up to this share. It is never lengthened, because the interval
-# is a guaranteed maximum.
+# The delay until the next probe is randomly shortened by up to this fraction. It is
+# never lengthened, because the interval is a guaranteed maximum.
 JITTER = 0.05
-# Checks that begin later than this are reported. The alert RegistryChecksLate has the
-# same limit.
+# If checks start more than this many seconds late, `/health` reports `checks_late`. The
+# alert RegistryChecksLate has the same limit.
 LATE_S = 5.0
 # These names must match the keys of COMPLAINTS in ``registry.wire.advice``.
 CHECKS_LATE = "checks_late"
@@ -91,19 +92,22 @@ CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # A failing check stores a new response body at most this often. Many bodies contain a
 # timestamp, and so differ every time.
 BODY_EACH_S = 60.0
-# While the scheduler is crowded, an unhealthy check is retried after its interval, or
-# after this time if that is shorter.
+# While over half of the probe limit is in use, an unhealthy check is retried less
+# often: after its interval, or after this time if that is shorter.
 CROWDED_RETRY_S = 30.0
-# How often the leader counts its probes in flight, and looks for checks that are
-# overdue by more than this.
+# How often the leader counts its probes in flight, and looks for checks that are more
+# than this many seconds overdue.
 LOOK_EACH_S = 1.0
-# The reported usage of the probe limit is the lowest of this many samples, to hide
-# short bursts.
+# The number of probes in flight is sampled once a second. The lowest of the last
+# USAGE_SAMPLES counts is reported as the usage of the probe limit, to hide short
+# bursts.
 USAGE_SAMPLES = 15
-# If a log entry changes more instances than this, they are not filtered at once, but
-# examined later in paced steps.
+# When a log entry changes instances, those without checks are normally filtered out at
+# once. If the entry changes more instances than this, all are queued and examined
+# later, so as not to block the event loop.
 MAX_FILTERED = 1_000
-# After losing leadership, free the checks of this many instances per turn of the loop.
+# After losing leadership, free the checks of this many instances per iteration of the
+# event loop.
 MAX_FREED = 2_000
 
 log = structlog.get_logger()
@@ -125,7 +129,7 @@ class HealthMonitor(Listener):
         """Set up the monitor.
 
         ``renewer`` is the replica's heartbeat batcher, if it has one. ``since_s``
-        returns the lease time that has passed since a position. If ``workers`` is
+        returns the lease time that has passed since a log position. If ``workers`` is
         given, it runs the probes instead of ``prober``.
         """
         self._context = context
@@ -136,7 +140,8 @@ class HealthMonitor(Listener):
         self.max_probes = self.fitting_probes = max_probes
         # Called for each check that an instance passes. It must not block or raise.
         self.on_passed: Callable[[Key], None] = lambda _: None
-        # How long probes wait in the prober, after the scheduler has begun them.
+        # Returns how long probes are queued inside the prober, after the scheduler has
+        # started them.
         self.prober_lag_s: Callable[[], float] = lambda: 0.0
         self._leadership: Leadership | None = None
         context.listen(self)
@@ -147,7 +152,7 @@ class HealthMonitor(Listener):
             self._leadership.changed(keys)
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader rereads all."""
+        """Do nothing: only followers load snapshots, and they run no checks."""
 
     def renewed(self, command: Renew) -> None:
         if self._leadership is not None and not command.by_check:
@@ -162,7 +167,7 @@ class HealthMonitor(Listener):
             self._leadership.opinions.opined(command)
 
     def check_soon(self, key: Key) -> None:
-        """Check an address at once if this replica leads and there is a check."""
+        """Run the checks of this address at once, if this replica leads."""
         if self._leadership is not None:
             self._leadership.check_soon(key)
 
@@ -220,7 +225,7 @@ class HealthMonitor(Listener):
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
     def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
-        """Return some instances that fail here, but not at most other replicas."""
+        """Return instances that fail here, but pass on a majority of the replicas."""
         if self._leadership is None:
             return ()
         return tuple(islice(self._leadership.partly.values(), max_count))
@@ -255,12 +260,14 @@ class Leadership:
         self._changed: dict[InstanceKey, None] = {}
         self._has_changed = asyncio.Event()
         # When the next check is due that has not been given to the scheduler yet.
+        # ``lag_s`` uses this time.
         self._unentered_s = self._clock.now_s()
-        # Checks that fail here, but pass at most other replicas.
+        # The checks that fail on this replica, although a majority of the replicas
+        # finds them passing.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
-        # Checks whose last probes were inconclusive through the registry's own fault,
-        # so that their status may be wrong. After only one such probe, a check is in
-        # `_missed` but not yet in `unseen`.
+        # ``unseen`` has the checks whose last two or more probes were inconclusive
+        # through the registry's own fault, so that their status may be wrong. After
+        # only one such probe, a check is in ``_missed`` but not yet in ``unseen``.
         self.unseen: set[RunningCheck] = set()
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
@@ -295,19 +302,22 @@ class Leadership:
     def postpones(self, lease: Lease) -> bool:
         """True if a due lease must not end yet, as its checks may still renew it.
 
-        Either they have not run under this leader, or their proof of life is not in
-        the log yet. Checks that have not run are probed now, so the wait is short.
+        That is the case if a check has not run under this leader yet, or if its renewal
+        is not in the log yet. Checks that have not run are probed now, so the wait is
+        short.
         """
         if lease.expired or not lease.registration.is_probed:
             return False
         checks = self._checks.get(instance_key(lease.registration), ())
         if not checks or not checks[0].is_of(lease):
-            # Its checks are not scheduled yet. Wait for them, unless a newer
-            # registration of the instance provides the checks.
+            # This registration's checks are not scheduled yet. Wait for them, unless
+            # they will never run because the instance has a newer registration.
             slot = self._catalog.instances.slot_of(lease.registration)
             return slot.ids[-1] == lease.registration.service_id
         for checked in checks:
-            if checked.order:  # Its worker should have reported a pass by now.
+            # The check is delegated to a worker, which should have reported a pass by
+            # now. Probe it again.
+            if checked.order:
                 checked.has_run = False
             if not checked.has_run and not checked.judgement.failures:
                 self._probe_within(checked, 0.0)
@@ -316,7 +326,8 @@ class Leadership:
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
         if len(keys) <= MAX_FILTERED:
-            # Most need nothing: they had no check, have none, and are healthy.
+            # Skip the instances that need nothing, which is most of them: they had no
+            # check, have no check now, and are healthy.
             is_plain, checks = self._catalog.instances.is_healthy_unprobed, self._checks
             keys = [key for key in keys if key in checks or not is_plain(key)]
         if keys:
@@ -326,7 +337,7 @@ class Leadership:
     def check_soon(self, key: Key) -> None:
         """Probe an address at once, unless a probe is already in progress.
 
-        Strict checks keep their schedule.
+        Strict checks, which have a fixed interval of their own, keep their schedule.
         """
         for slot in self._catalog.instances.slots_at(key):
             for checked in self._checks.get(slot.instance_key, ()):
@@ -355,8 +366,9 @@ class Leadership:
     def close(self) -> None:
         """Free all checks, after ``run`` has ended.
 
-        This object and its parts form cycles, also with the tracebacks of their tasks.
-        The garbage collector would free those late, or never if they are frozen.
+        This object, its parts and the tracebacks of their tasks form reference cycles.
+        The garbage collector would free those cycles late, or never after
+        ``gc.freeze``.
         """
         self.scheduler.clear()
         self.orders.close()
@@ -375,32 +387,36 @@ class Leadership:
                 async for checked in self._lane.paced(waiting):
                     self._renewals.waits(checked)
             finally:
-                waiting.clear()  # A traceback would keep the checks: see ``close``.
+                # Otherwise a traceback would keep these checks in memory: see
+                # ``close``.
+                waiting.clear()
 
     async def _enter_all(self) -> None:
-        """Spread all instances over one interval, least recently renewed first.
+        """Spread the first probes over one interval, least recently renewed first.
 
-        In a random order, if each leader lasted less than an interval, some instances
-        could miss their check under every leader until their leases end.
+        The order matters if each leader lasts less than an interval. In a random order,
+        some instances could then miss their check under every leader until their leases
+        end.
 
-        While checks are late, each turn of the loop schedules as many checks as the
-        scheduler may start. Otherwise the checks that are already scheduled would run
-        repeatedly before the rest ran once.
+        While checks are late, each iteration of the event loop schedules as many checks
+        as the scheduler may start. Otherwise the checks that are already scheduled
+        would run repeatedly before the rest ran once.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
         async for keys in self._lane.slices(self._catalog.instance_keys()):
             for slot in filter(None, map(self._catalog.instances.slot, keys)):
                 renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
                 waiting.append((renewed_at, len(waiting), slot.instance_key))
-        heapify(waiting)  # Sorting all of it would block the loop.
+        # Use a heap, since sorting the whole list would block the event loop.
+        heapify(waiting)
         count, begun_s = len(waiting), self._clock.now_s()
         interval_s = self._monitor.settings.interval_s
         for first in range(0, count, HURRIED_TURN_WORK):
             for rank in range(first, min(count, first + HURRIED_TURN_WORK)):
                 share = (rank + self._context.random()) / count
                 self._enter_known(heappop(waiting)[-1], share, begun_s)
-            # The intervals of the remaining checks are not known yet, so use the
-            # default.
+            # Estimate when the next unscheduled check is due. The intervals of the
+            # remaining checks are not known yet, so use the default interval.
             self._unentered_s = begun_s + interval_s * (1 - len(waiting) / count)
             is_late = self.lag_s > HURRY_AFTER_S
             await (asyncio.sleep(0) if is_late else self._lane.pause())
@@ -415,8 +431,8 @@ class Leadership:
             renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
             checked.judgement.last_renewed(now_s - self._monitor.since_s(renewed_at))
             plan = checked.plan
-            # A starting check may never have been probed, and its interval may be an
-            # hour, so probe it soon.
+            # A check with the status `starting` may never have been probed, and its
+            # interval may be an hour, so probe it soon.
             is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING
             is_waiting |= checked.judgement.may_still_start(now_s)
             due_s = begun_s + share * (SOON_S if is_waiting else plan.interval_s)
@@ -486,9 +502,10 @@ class Leadership:
         return self._checks[key]
 
     def _is_new_container(self, own: Registration) -> bool:
-        """True if the registration is the copy of a new Docker container.
+        """True if a Docker sync made this registration for a new container.
 
-        A copy that was waiting behind its program's own registration is not new.
+        The container is not new if its program had registered itself before, and the
+        sync's registration has only now taken over.
         """
         syncs = self._catalog.syncs.records
         if own.copy is None or syncs[own.copy.sync].report.kind != "docker":
@@ -507,7 +524,7 @@ class Leadership:
         """Act on the result of a probe, and schedule the next one."""
         slot = self._catalog.instances.slot(checked.key)
         if slot is None:
-            # The instance is gone, and `_reconcile` is about to follow.
+            # The instance is gone, and `_reconcile` will drop this check shortly.
             self._enter(checked, checked.plan.interval_s)
             return
         plan, now_s = checked.plan, self._clock.now_s()
@@ -556,7 +573,10 @@ class Leadership:
             self._store_change(checked, slot, Status.UNHEALTHY)
 
     def _is_settled(self, checked: RunningCheck, slot: Slot) -> bool:
-        """True if another identical pass would need only ``passed_again``."""
+        """True if the check is stable enough to be delegated to a worker.
+
+        Another identical pass would then need no more handling than ``passed_again``.
+        """
         judgement = checked.judgement
         if judgement.is_expired or judgement.status is not Status.HEALTHY:
             return False
@@ -566,7 +586,7 @@ class Leadership:
         )
 
     def passed_again(self, checked: RunningCheck, at_s: float, took_s: float) -> None:
-        """Act on a pass of a standing order."""
+        """Handle a pass that a worker reports for a delegated check."""
         checked.has_run = True
         observer = self._context.observer
         observer.observe_check(kind=checked.plan.kind, passed=True, latency_s=took_s)
@@ -582,7 +602,8 @@ class Leadership:
         Only an instance whose port does not respond can count as replaced.
         """
         cause = cause_texts.check_failed(result.cause)
-        # The instance's cause may be that of another check.
+        # Read this check's own cause, since the instance's cause may come from another
+        # check.
         _, stored = self._stored(checked, slot)
         is_of_check = kind_of(stored) is CauseKind.CHECK_FAILED
         if is_of_check and is_silent(cause) != is_silent(stored):
@@ -629,7 +650,7 @@ class Leadership:
             self._statuses.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
 
     def _store_change(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
-        """Store a change that leaves a check's status as it is: a warning or body.
+        """Store a new warning or response body for a check whose status is unchanged.
 
         ``found`` is the status that the probe indicates.
         """
@@ -676,7 +697,8 @@ class Leadership:
 
     def _may_ask(self, checked: RunningCheck) -> bool:
         if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
-            return False  # Second opinions on listed instances have priority.
+            # The capacity for second opinions is kept for listed instances.
+            return False
         return not self._statuses.is_pending(checked)
 
     def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
@@ -697,7 +719,7 @@ class Leadership:
             self._statuses.put(checked, Status.HEALTHY, CHECK_PASSED)
 
     def _is_unexplained(self, checked: RunningCheck, slot: Slot) -> bool:
-        """True if an instance is off the list although none of its results fails.
+        """True if an instance is unlisted although none of its checks fails.
 
         The status may then be left over from a registration that has ended.
         """
@@ -714,7 +736,11 @@ class Leadership:
     def decided(
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
-        """Act on what most replicas say about a check that fails here."""
+        """Act on the second opinions about a check that fails on this replica.
+
+        ``dead`` is true if most replicas agree. ``failed`` names the replicas whose
+        probes failed.
+        """
         checked.has_run = True
         slot, result = self._catalog.instances.slot(checked.key), checked.result
         if slot is None or checked not in self._checks.get(checked.key, ()):
@@ -727,20 +753,23 @@ class Leadership:
             self.partly.pop(checked, None)
             if checked.judgement.may_still_start(self._clock.now_s()):
                 return
-            # The other replicas may have been asked early, only to renew the lease.
+            # The other replicas may have been asked before the check had failed often
+            # enough, only so that a pass there could renew the lease.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
                 self._statuses.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
             return
         checked.judgement.others_disagreed(self._clock.now_s())
-        self._prove_life(checked)  # The probes of the others are a proof of life.
+        # Other replicas have reached the instance, so renew its lease.
+        self._prove_life(checked)
         self.lenient.passed(checked)
         if result is None or not checked.fails_here:
             return  # Without a local failure, there is no cause to show.
         host, port = checked.key[1:3]
         cause = cause_texts.unreachable(failed, result.cause)
         self.partly[checked] = PartlyReachable(checked.service(), host, port, cause)
-        # A check that was not healthy has passed now: most replicas reached it.
+        # Most replicas have reached the instance, so make it healthy, and record which
+        # replicas cannot reach it.
         if status is not Status.HEALTHY or not is_unreachable_from(slot.cause, failed):
             self._statuses.put(checked, Status.HEALTHY, cause)
 

@@ -1,10 +1,10 @@
 """Which addresses health checks may connect to.
 
-Otherwise anyone who may register could make the registry send requests to any address
-that it can reach (SSRF). The metadata service of a cloud machine answers a plain GET
-with credentials. Literal addresses are refused at the registration. Names are refused
-at each connection, after they were resolved, and the check connects to exactly the
-address that was examined.
+Without these rules, anyone who may register could make the registry send requests to
+any address that it can reach (SSRF). For example, the metadata service of a cloud
+machine answers a plain GET with credentials. A literal address is examined when it is
+registered. A host name is examined at each connection, after it was resolved, and the
+check connects to exactly the address that was examined.
 """
 
 import ipaddress
@@ -20,8 +20,8 @@ MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-# The leading bytes of addresses that may stand for other addresses: see
-# ``_reachable_addresses``.
+# The leading bytes of addresses that may lead to another address, such as IPv4-mapped
+# or 6to4 addresses: see ``_reachable_addresses``.
 _AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
@@ -31,10 +31,11 @@ _LOOPBACK: dict[Address, Address] = {
 
 
 class NetworkRules:
-    """Immutable. An empty ``allow`` allows all addresses, and ``deny`` wins.
+    """Lists of allowed and denied networks. Instances of this class are immutable.
 
-    An IPv6 address that stands for an IPv4 address (mapped, or through a translator) is
-    denied if either of the two is.
+    An empty ``allow`` allows all addresses, and ``deny`` takes precedence. An IPv6
+    address that leads to an IPv4 address (mapped, or through a translator) is denied if
+    either of the two addresses is denied.
     """
 
     __slots__ = ("_allow", "_allowed", "_denied", "_deny", "literal_refusal")
@@ -52,7 +53,8 @@ class NetworkRules:
         return self._refusal_of(raw) if raw else f"{address[:64]!r} is no address"
 
     def _refusal_of(self, raw: bytes) -> str:
-        # Most addresses pass here, at a fraction of the cost.
+        # Fast path: most addresses are accepted here, without the slow `ipaddress`
+        # objects.
         is_allowed = not self._allow or _is_within(raw, self._allowed)
         if is_allowed and not (
             raw.startswith(_AMBIGUOUS) or _is_within(raw, self._denied)
@@ -67,7 +69,7 @@ class NetworkRules:
         return ""
 
     def _literal_refusal(self, host: str) -> str:
-        """Return the refusal if the host is an address; '' for names."""
+        """Return why a literal address is refused; '' if allowed, or for a name."""
         bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
         return self._refusal_of(raw) if (raw := packed(bare)) else ""
 
@@ -82,7 +84,8 @@ def packed(text: str) -> bytes:
         raw = socket.inet_pton(socket.AF_INET, bare)
     except OSError, ValueError:
         return b""
-    # Some systems accept leading zeros, which others read as octal.
+    # Reject addresses with leading zeros, which some systems read as decimal and others
+    # as octal.
     return raw if socket.inet_ntoa(raw) == bare else b""
 
 
@@ -103,7 +106,7 @@ def is_in(address: str, networks: Iterable[Network]) -> bool:
 
 
 def parse_network(text: str) -> Network:
-    """Parse a network, or a single address as a network of one.
+    """Parse a network, or a single address as a network that contains only it.
 
     It raises ValueError with a message that quotes the text.
     """
@@ -138,7 +141,10 @@ def _is_within(raw: bytes, ranges: list[tuple[bytes, bytes]]) -> bool:
 
 
 def _reachable_addresses(address: Address) -> list[Address]:
-    """Return all addresses that a connection to it may reach, the likeliest first."""
+    """Return the addresses that a connection to ``address`` may reach.
+
+    The likeliest address comes first.
+    """
     found: list[Address] = [address]
     if isinstance(address, ipaddress.IPv6Address):
         if address.ipv4_mapped is not None:

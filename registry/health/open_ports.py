@@ -1,11 +1,12 @@
-"""Learns which ports of copies this replica can reach. It runs on every replica.
+"""Learns which ports of synced instances this replica can reach.
 
-It covers the copies that run on their sync's own machine and have no check. Their ports
+A *copy* is a registration that a sync has made for a pod or container. This module
+covers the copies that run on their sync's own machine and have no check. Their ports
 may use UDP, or be in a network that no replica can reach. So a failed probe is
 meaningful only if an earlier probe has passed. ``silent_syncs`` relies on that.
 
-A port is probed at growing intervals until it responds once. Each replica learns this
-separately, because the machine that loses power may be the leader's, and because each
+A port is probed at growing intervals until it responds once. Every replica does this by
+itself, because the machine that loses power may be the leader's, and because each
 replica has its own routes and network rules.
 """
 
@@ -25,10 +26,11 @@ from registry.replication.supervise import supervise
 from registry.state.catalog.commands import InstanceKey
 from registry.state.catalog.machine import Listener
 
-# The timeout allows for one lost packet. It also determines how many hanging ports can
-# be judged per minute: about 2,000.
+# The settings of a port probe. The timeout allows for one lost packet. It also limits
+# how many hanging ports can be probed per minute: about 2,000.
 INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 2.0, 2
-# The pauses between the probes of a port that has never answered.
+# The pause between the probes of a port that has never answered doubles from
+# FIRST_PAUSE_S to LONGEST_PAUSE_S.
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 1.0, 300.0
 LOOK_EACH_S = 1.0
 
@@ -36,14 +38,17 @@ Address = tuple[str, int]
 
 
 def needs_port_probe(registration: Registration) -> bool:
-    """True if only the copy's sync would report its death, and may die with it."""
+    """True for an unchecked instance that a sync on the same machine registered.
+
+    Only that sync would report the instance's death, and it may die with the instance.
+    """
     copy = registration.copy
     is_local = copy is not None and not copy.trouble and bool(registration.machine)
     return is_local and not registration.is_probed
 
 
 def port_plan(host: str, port: int) -> Plan:
-    """Return the probe plan for a copy that ``needs_port_probe``."""
+    """Return the TCP probe for an instance for which ``needs_port_probe`` is true."""
     return Plan(
         kind="tcp",
         host=host,
@@ -60,14 +65,14 @@ def port_plan(host: str, port: int) -> Plan:
 
 @dataclass(slots=True)
 class _Port:
-    # How many copies have this address.
+    # The number of synced instances at this address.
     copies: int = 0
     has_answered: bool = False
     pause_s: float = FIRST_PAUSE_S
 
 
 class OpenPorts(Listener):
-    """Tracks the copies that need a port probe, and is the ``Prober`` for them."""
+    """Tracks the synced instances that need a port probe, and probes their ports."""
 
     def __init__(
         self, context: ReplicaContext, prober: Prober, max_probes: int
@@ -80,12 +85,14 @@ class OpenPorts(Listener):
             self, self, context.clock, max_probes
         )
         self._ports: dict[Address, _Port] = {}
-        # The sync of each copy, and the copies of each sync. No entry is empty.
+        # ``syncs`` maps each tracked instance to the name of its sync. ``copies`` maps
+        # each sync to its tracked instances, and has no empty entries.
         self.syncs: dict[InstanceKey, str] = {}
         self.copies: dict[str, dict[InstanceKey, None]] = {}
-        # The instances that changed since the last round. None means all of them.
+        # The instances that have changed since the last ``_look``. None means that all
+        # instances must be examined.
         self._changed: dict[InstanceKey, None] | None = None
-        # Called after each change of one of these copies. It must not block or raise.
+        # Called after each change of a tracked instance. It must not block or raise.
         self.on_change: Callable[[InstanceKey], None] = lambda _: None
         context.listen(self)
 
@@ -100,7 +107,7 @@ class OpenPorts(Listener):
                     changed[key] = None
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
-        """Probe a port. A failure is inconclusive unless it has answered before."""
+        """Probe a port. A failure is inconclusive if the port has never answered."""
         result = await self._prober.probe(target)
         port = self._ports.get((target.host, target.port), _Port())
         port.has_answered |= result.passed
@@ -116,7 +123,7 @@ class OpenPorts(Listener):
             port.pause_s = min(2 * port.pause_s, LONGEST_PAUSE_S)
 
     async def run(self) -> None:
-        """Track the copies and probe their ports, until cancelled."""
+        """Track the synced instances and probe their ports, until cancelled."""
         await supervise(self._learn, name="open ports", observer=self._context.observer)
 
     async def _learn(self) -> None:

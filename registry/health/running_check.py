@@ -1,9 +1,9 @@
 """The leader's state for each check, and how checks combine into one status.
 
 Each check of an instance has its own status, which the catalog stores in the check's
-result. The instance gets the worst of these statuses. The field ``check`` and a
-``health_endpoint`` have no stored result, so their status is the instance's. This
-module does no I/O.
+result. The instance gets the worst of these statuses. A check that comes from a
+registration's field ``check`` or ``health_endpoint`` has no stored result, so its
+status is the instance's status. This module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +27,8 @@ from registry.state.catalog.instances.named_checks import awaits_probe
 from registry.state.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.state.catalog.records import Lease, Slot, is_machine
 
-# The results of an instance's probed checks that fail or have not passed yet, by id.
+# Maps the id of each probed check of an instance that fails, or has not passed yet, to
+# its stored result.
 Failing = Mapping[str, CheckResult]
 
 
@@ -39,9 +40,10 @@ class CheckStatus(NamedTuple):
 
 
 class RunningCheck(msgspec.Struct, gc=False, eq=False):
-    """One check of an instance's newest registration. Each registration has its own.
+    """The leader's state for one check of an instance's newest registration.
 
-    The garbage collector does not track it, so it must never be part of a cycle.
+    A new registration gets new objects. The garbage collector does not track them, so
+    they must never be part of a reference cycle.
     """
 
     key: InstanceKey
@@ -54,7 +56,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     result: ProbeResult | None = None
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
-    # The status that waits to be proposed, and whether a command is in flight.
+    # The status that is queued to be proposed, and whether a status command for this
+    # check is in flight.
     waiting: CheckStatus | None = None
     is_in_flight: bool = False
     # The earliest time at which another response body may be written to the log.
@@ -63,14 +66,16 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     renew_after_s: float = 0.0
     # True if a probe has passed since the last renewal in the log.
     has_passed_since: bool = False
-    # The earliest time at which the lease is renewed again while the probe is delayed.
+    # While the registry delays this check's probe, it renews the lease anyway. This is
+    # the earliest time for the next such renewal.
     extend_after_s: float = 0.0
     # True while a renewal of the lease is on its way into the log.
     is_renewing: bool = False
-    # True once the first probe has ended, along with any second opinion that it led to.
-    # A failed renewal resets it.
+    # True once this leader's first probe has ended, along with any second opinion that
+    # it led to. A failed renewal sets this back to False.
     has_run: bool = False
-    # The number of its standing order, or 0.
+    # If a worker repeats this check by itself, the number of that delegation (see
+    # `standing_orders`); else 0.
     order: int = 0
 
     def service(self) -> str:
@@ -103,7 +108,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
         output = result.cause[:MAX_OUTPUT_LENGTH]
         if status is Status.HEALTHY:
             state = CheckState.WARNING if result.is_warning else CheckState.PASSING
-            # If it failed here, the other replicas have said that it passes.
+            # If the probe failed here, the status comes from other replicas whose
+            # probes passed. Our failure is then not stored as the output.
             return CheckFinding(check_id, state, output if result.passed else "")
         if result.passed:
             return None
@@ -116,7 +122,8 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     if not check_id or slot.status is Status.HEALTHY:
         return CheckStatus(slot.status, slot.cause)
     stored = _stored(check_id, slot, failing)
-    # The cause names the check only if there are several.
+    # An instance's cause names a check only if there are several checks. So if this is
+    # the only failing check, use the instance's cause as it is.
     is_only = stored.status is slot.status and len(failing) == 1
     return CheckStatus(slot.status, slot.cause) if is_only else stored
 

@@ -6,20 +6,22 @@ Checks wait in time buckets, so adding, moving or dropping a check takes constan
 (We rejected a heap of checks, because a moved check would leave a stale entry there
 until its old time.)
 
-Waking up costs more than a probe, so checks start in groups. To join a group, a check
-runs early by up to 1.1 % of its delay, or by 5 ms. It never runs late for that. A group
-is started over many short turns of the loop, so that requests need not wait for it.
+Waking up the event loop costs more than a probe, so checks start in groups. To join a
+group, a check runs early by up to 1.1 % of its delay, or by 5 ms. It never runs late to
+join a group. A group is started over many short iterations of the event loop, so that
+requests need not wait for it.
 
-There are two lanes. *Ailing* checks, which may take their whole timeout, get at most
-seven eighths of the probe limit. So thousands of hanging targets delay each other, but
-not the rest. (Half would be too little: a leader that reaches nothing has only ailing
-checks, and must probe them all before their leases end.) Otherwise checks start in the
-order in which they fell due. If the ailing ones went last, an overloaded leader would
-never confirm a failure. Each check is in only one place, so all memory here is bounded
-by the number of checks.
+Due checks wait in two queues, called lanes. One lane is for *ailing* checks: those that
+are failing or new, and so may take their whole timeout. They get at most seven eighths
+of the probe limit. So thousands of hanging targets delay each other, but not the
+healthy targets. (Half would be too little: a leader that reaches nothing has only
+ailing checks, and must probe them all before their leases end.) Otherwise checks start
+in the order in which they fell due. If ailing checks always went last, an overloaded
+leader would never confirm a failure. Each check is in only one bucket or lane, so all
+memory here is bounded by the number of checks.
 
-Both limits have a reserve on top, for the services that are not the ones filling them:
-see ``fair_queue``.
+The overall limit and the limit for ailing checks each have a reserve on top. It is for
+the services that use little of the limit: see ``fair_queue``.
 """
 
 import asyncio
@@ -33,24 +35,26 @@ from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
-# The possible spacings of groups, in ticks. Each divides the previous one, and divides
-# one second.
+# Checks are grouped at multiples of one of these numbers of ticks. Each number divides
+# the previous one, and divides the ticks of one second.
 GROUP_TICKS = (20, 10, 2)
-# How many ticks early a check may run, for each second of its delay.
+# How many ticks early a check may run to join a group, for each second of its delay.
 SPARE_TICKS_PER_S = TICKS_PER_S / 90
-# A check does not move to join a group of this size.
+# A group takes no more checks from other ticks once it has this many checks.
 MAX_GROUP = 64
 # The default limit on concurrent probes. 10,000 targets that hang for 2 s of every 10 s
 # need 2,000.
 MAX_AT_ONCE = 3_072
-# Going beyond this many concurrent probes requires spare memory.
+# This many concurrent probes are always allowed. The limit is higher only if the
+# replica has spare memory.
 BASE_AT_ONCE = 1_024
-# The budget of work to start per turn of the loop, and the cost of a probe on this
-# loop. A probe in a worker costs 1. A local probe costs more, because it does its work
-# in later turns, where the pacer cannot measure it.
+# TURN_WORK is the budget for starting probes in one iteration of the event loop. A
+# probe in a worker process costs 1, and a probe on this loop costs LOCAL_WORK. A local
+# probe costs more because it does its work in later iterations, where the pacer cannot
+# measure it.
 TURN_WORK, LOCAL_WORK = 32, 16
-# A busy loop makes few turns, so once checks are this late, the budget per turn is
-# raised.
+# A busy event loop makes few iterations. So once checks are HURRY_AFTER_S late, the
+# budget per iteration is raised to HURRIED_TURN_WORK.
 HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
 # Empty buckets are removed once the number of buckets exceeds this plus two per check.
 SPARE_BUCKETS = 1_000
@@ -63,7 +67,7 @@ class Owner[OwnKey: Hashable](Protocol):
         """Return what to probe now, or None to skip the check."""
 
     def probed(self, key: OwnKey, result: ProbeResult, started_s: float) -> None:
-        """Take a result, and enter the check again."""
+        """Handle a probe's result. The owner must schedule the next probe itself."""
 
 
 class Scheduler[Key: Hashable]:
@@ -80,21 +84,25 @@ class Scheduler[Key: Hashable]:
         max_at_once: int,
         service_of: Callable[[Key], str] = lambda _: "",
     ) -> None:
-        """Without ``service_of``, all checks have one user, and none gets a reserve."""
+        """``service_of`` maps a check to its service, for sharing the limit fairly.
+
+        Without it, all checks count as one service, and no check can use the reserve.
+        """
         self._service_of = service_of
         self._owner = owner
         self._prober = prober
         self._clock = clock
-        # For each tick, the checks that are due then, and whether each is ailing.
+        # Maps a tick to the checks that are due then, and each check to whether it is
+        # likely to hang ("ailing").
         self._buckets: dict[int, dict[Key, bool]] = {}
         # A heap of the ticks that have a bucket, each once.
         self._ticks: list[int] = []
         self._tick_of: dict[Key, int] = {}
-        # The limits for all probes in flight (including cancelled ones that have not
-        # ended yet), and for the probes of ailing checks.
+        # ``places`` limits all probes in flight, including cancelled probes that have
+        # not ended yet. ``_ailing`` limits the probes that are likely to hang.
         self.places, self._ailing = Places(clock, 0), Places(clock, 0)
-        # The checks that are due: one lane for ordinary checks, and one for ailing
-        # ones.
+        # The checks that are due: one queue for ordinary checks, and one for the
+        # checks that are likely to hang ("ailing").
         self._lanes = (
             FairQueue(service_of, self.places),
             FairQueue(service_of, self.places, self._ailing),
@@ -115,7 +123,8 @@ class Scheduler[Key: Hashable]:
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
         """Schedule a probe at ``due_s``, replacing the check's earlier schedule.
 
-        A probe in flight is cancelled, as it belongs to another registration.
+        If a probe for this key is in flight, it is cancelled, as it belongs to a former
+        registration.
         """
         self.drop(key)
         tick = self._group_tick(due_s)
@@ -159,7 +168,7 @@ class Scheduler[Key: Hashable]:
             probe.cancel()
 
     def clear(self) -> None:
-        """Forget all checks that wait."""
+        """Forget all scheduled and queued checks. Probes in flight continue."""
         self._buckets, self._ticks, self._tick_of = {}, [], {}
         for lane in self._lanes:
             lane.clear()
@@ -229,7 +238,7 @@ class Scheduler[Key: Hashable]:
                 handle.cancel()
 
     def _collect_due(self) -> bool:
-        """Move due checks to their lanes; False if there are more."""
+        """Move due checks to their queues; False if more due checks remain."""
         now_tick = _tick(self._clock.now_s())
         budget = HURRIED_TURN_WORK
         while self._ticks and self._ticks[0] <= now_tick:
@@ -247,7 +256,7 @@ class Scheduler[Key: Hashable]:
         return True
 
     def _start(self) -> bool:
-        """Start due probes within the limits. False if more can start next turn."""
+        """Start due probes within the limits; False if more could start right away."""
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
         others, ailing = self._lanes
         while True:
@@ -264,7 +273,7 @@ class Scheduler[Key: Hashable]:
             budget -= self._begin(key, lane)
 
     def _begin(self, key: Key, lane: int) -> int:
-        """Start a probe, and return how much work that is for this loop."""
+        """Start a probe, and return its cost in units of TURN_WORK's budget."""
         target = self._owner.target(key)
         if target is None:
             return 1
@@ -286,7 +295,7 @@ class Scheduler[Key: Hashable]:
         if any(self._lanes):
             self._wake.set()
         if self._probes.get(key) is not probe:
-            return  # The check was dropped or entered again.
+            return  # The check was dropped or rescheduled meanwhile.
         del self._probes[key]
         try:
             result = DEFECT if probe.cancelled() else probe.result()
@@ -295,7 +304,7 @@ class Scheduler[Key: Hashable]:
             self.fail(defect)
 
     def _group_tick(self, due_s: float) -> int:
-        """Return the tick of the group that a check joins, or else its own."""
+        """Return the tick at which to run a check: that of a nearby group, if any."""
         tick = _tick(due_s)
         spare_ticks = (due_s - self._clock.now_s()) * SPARE_TICKS_PER_S
         for distance in GROUP_TICKS:

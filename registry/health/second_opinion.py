@@ -3,30 +3,34 @@
     leader    suspects --20 ms, <= 64--> Suspect in the log, counts Opinions --> verdict
     others    Suspect applied --> probe once --20 ms, <= 64--> Opinion in the log
 
-**The leader** casts one vote itself, that the instance failed. It has no vote if its
-own probe was inconclusive. The instance is unhealthy if more than half of all votes say
-so. A verdict is given as soon as the missing votes cannot change it. Replicas that do
-not answer in time have no vote. A leader that gets no answer at all decides nothing,
-unless it is the only member, because it may itself be partitioned. A dead instance then
-ends with its lease. For a permanent registration, the leader keeps asking until it gets
-an answer.
+**The leader** asks the other replicas about a failing check by writing a Suspect
+command to the log. They probe the instance, and vote with Opinion commands. The
+leader's own failed probe counts as one vote, unless that probe was inconclusive. The
+instance is unhealthy if more than half of all votes say so. A verdict is given as soon
+as the missing votes cannot change it. Replicas that do not answer in time have no vote.
+A leader that gets no answer at all decides nothing, unless it is the only member,
+because it may itself be partitioned. A dead instance is then removed only when its
+lease ends. For a permanent registration, the leader keeps asking until it gets an
+answer.
 
 Each check of an instance gets its own question. Version 0.2.0 asks and answers for all
-checks of an instance together, and such an answer counts for each of them.
+checks of an instance together, and such an answer counts for each of those checks.
 
 The leader keeps only as many questions open as each connected replica can probe at
-once, since more would be answered too late. The other checks wait in a queue, each at
-most once. A replica's capacity depends on its version, open files and spare memory, so
-each Opinion states it. Without a recent Opinion, the leader assumes 256. Both sides
-have a reserve on top of that number, for the services that are not the ones filling it:
-see ``fair_queue``.
+once, since further questions would be answered too late. The other checks wait in a
+queue, which holds each check at most once. A replica's capacity depends on its version,
+open files and spare memory, so each Opinion states that capacity. Without a recent
+Opinion, the leader assumes 256 questions. The leader and the other replicas have a
+reserve on top of this limit, for the services that use little of it: see
+``fair_queue``.
 
 **The other replicas** probe each suspected check once. Questions about the ports of
-copies have their own queue, because a separate leader task asks them, and in a shared
-queue the two together would all be answered too late. Opinions are sent 20 ms after the
-first one is ready, so a target that hangs does not delay the others. A question is
-skipped if the answer would come too late, or if the replica that asked no longer leads.
-This side always runs on every replica, since a leader ignores its own questions.
+synced instances (see ``silent_syncs``) have their own queue. A separate leader task
+asks those questions under its own limit, so a shared queue could grow too long to be
+answered in time. Opinions are sent 20 ms after the first opinion is ready, so a target
+that hangs does not delay the others. A question is skipped if the answer would come too
+late, or if the replica that asked no longer leads. The answering task runs on every
+replica, including the leader, which ignores its own questions.
 """
 
 import asyncio
@@ -54,20 +58,22 @@ GATHER_S = 0.02
 # The maximum number of suspicions or opinions in one command.
 MAX_ITEMS = 64
 
-# How many questions every replica, of any version, can probe at once.
+# The least number of second-opinion probes that every replica, of any version, can run
+# at once.
 LEAST_OPEN = 256
 # The time allowed for the round trip to the other replicas through the log. The probe's
 # timeout is added to it.
 ANSWER_S = 2.0
-# The questions of a round wait together for missing answers. So their timeouts must
-# differ by less than this.
+# The checks in one Suspect command share one deadline for their answers. So checks are
+# put into the same command only if their timeouts differ by less than this.
 SIMILAR_TIMEOUT_S = 10.0
 
-# A follower queues this many questions for each one that it can probe at once. Beyond
-# that, the heaviest user's oldest questions are dropped, as they would be answered too
-# late.
+# A follower queues this many questions for each probe that it can run at once. Beyond
+# that, it drops the oldest questions of the services with the longest queue, as those
+# would be answered too late.
 WAITING_PER_OPEN = 4
-# A question that has waited longer would be answered too late.
+# A follower skips a question that has been queued for longer than this, as the answer
+# would come too late.
 MAX_QUEUED_S = 7.0
 
 log = structlog.get_logger()
@@ -78,9 +84,10 @@ class Question:
     """One suspected check, and the votes about it by replica."""
 
     checked: RunningCheck
-    # The leader's id if its own vote counts, and otherwise empty.
+    # The leader's own vote: its node id if its probe failed, or empty if that probe was
+    # inconclusive.
     own: tuple[str, ...]
-    # The votes of the other replicas.
+    # The ids of the other replicas whose probes have failed, and passed.
     failed: list[str] = field(default_factory=list)
     passed: list[str] = field(default_factory=list)
 
@@ -95,7 +102,10 @@ class Question:
         return bool(self.failed or self.passed)
 
     def is_decided(self, others: int) -> bool:
-        """True if the missing votes of ``others`` replicas cannot change the result."""
+        """True if the votes that are still missing cannot change the result.
+
+        ``others`` is the number of other replicas that were asked.
+        """
         voters = len(self.own) + others
         failed = len(self.own) + len(self.failed)
         return 2 * failed > voters or 2 * len(self.passed) >= voters
@@ -103,7 +113,7 @@ class Question:
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """The questions of one Suspect that are not decided yet."""
+    """The checks in one Suspect command that still await their verdict."""
 
     others: frozenset[str]
     questions: list[Question]
@@ -111,12 +121,12 @@ class Round:
 
 
 class Asker(Protocol):
-    """Gets the verdicts."""
+    """The component that asks for second opinions, and gets the verdicts."""
 
     def decided(
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
-        """Take the verdict, and the replicas that could not reach the instance."""
+        """Handle a verdict; ``failed`` names the replicas whose probes failed."""
 
     def undecided(self, checked: RunningCheck) -> None:
         """Called if the question did not get into the log, or got no answer."""
@@ -128,21 +138,27 @@ class SecondOpinion:
     def __init__(
         self, context: ReplicaContext, asker: Asker, max_open: int = 0
     ) -> None:
-        """``max_open`` allows more than ``LEAST_OPEN``, if the others can answer."""
+        """``max_open`` is the most questions to keep open at once.
+
+        The limit is lowered to what the other replicas can answer, but never below
+        ``LEAST_OPEN``.
+        """
         self._context = context
         self._clock = context.clock
         self._asker = asker
         self._own_max_open = max_open
-        # The capacity that each replica stated in its last Opinion.
+        # Maps each replica to the number of probes that it can run at once, as stated
+        # in its last Opinion.
         self._max_open_of: dict[str, int] = {}
         self._places = Places(context.clock, LEAST_OPEN)
         self._waiting = FairQueue(RunningCheck.holder, self._places)
         self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
-        # The rounds whose Suspect is in flight, by that command's time and items.
+        # Our Suspect commands that are not committed yet. Maps a command's (time,
+        # items) to its questions.
         self._proposed: dict[tuple[int, tuple[Suspicion, ...]], Round] = {}
         self._last_at_ms = 0
-        # The committed rounds, by the log position of their Suspect.
+        # Maps the log position of each committed Suspect command to its questions.
         self._rounds: dict[int, Round] = {}
 
     @property
@@ -166,7 +182,7 @@ class SecondOpinion:
         )
 
     def ask(self, checked: RunningCheck) -> None:
-        """Ask soon, unless a question about the check is open."""
+        """Queue a question about this check, unless one is already open."""
         if not self._open and not self._waiting:
             self._max_open_of.clear()
         if checked not in self._open:
@@ -174,7 +190,7 @@ class SecondOpinion:
             self._wake.set()
 
     def asked_before(self, time_s: float) -> list[RunningCheck]:
-        """Return the checks whose questions have been queued since before a time."""
+        """Return the checks whose questions entered the queue before ``time_s``."""
         return self._waiting.older_than(time_s)
 
     def withdraw(self, checked: RunningCheck) -> None:
@@ -185,13 +201,17 @@ class SecondOpinion:
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
-        """Record the position of our own Suspect, which precedes all its answers."""
+        """Record the log position of our own Suspect, to which its answers refer."""
         asked = self._proposed.pop((command.at_ms, command.items), None)
         if asked is not None:
             self._rounds[position] = asked
 
     def opined(self, command: Opinion) -> None:
-        """Count an answer. This runs within ``apply``, so the verdict follows later."""
+        """Count another replica's votes.
+
+        This runs while the log entry is applied, so the verdict is given later, in a
+        task.
+        """
         stated = command.max_open
         self._max_open_of[command.replica] = stated if isinstance(stated, int) else 0
         if self._waiting:
@@ -262,8 +282,8 @@ class SecondOpinion:
                 if is_alone or question.is_answered:
                     self._decide(asked, question)
                 elif self._close(question):
-                    # No verdict: the leader may be partitioned from the other replicas,
-                    # too.
+                    # No replica answered, so give no verdict. The leader itself may be
+                    # partitioned.
                     self._asker.undecided(question.checked)
         except RegistryError:
             for question in questions:
@@ -277,8 +297,8 @@ class SecondOpinion:
     async def _propose(
         self, items: tuple[Suspicion, ...], asked: Round, me: str
     ) -> None:
-        # The time must be unique: an instance may be asked about again while the first
-        # question about it is still on its way.
+        # The time identifies the command, so it must be unique. The same checks may be
+        # asked about again while the first command is not yet committed.
         at_ms = self._last_at_ms = max(self._clock.wall_ms(), self._last_at_ms + 1)
         command = Suspect(items=items, replica=me, at_ms=at_ms)
         self._proposed[(at_ms, items)] = asked
@@ -323,7 +343,7 @@ class SecondOpinion:
         return True
 
 
-# The position of a Suspect, and one of its items.
+# The log position of a Suspect command, and one of its items.
 _AskedId = tuple[int, Suspicion]
 
 
@@ -339,7 +359,7 @@ class _Asked:
 
 
 class OpinionGiver(Listener):
-    """Answers the leader's questions on the other replicas."""
+    """Answers the leader's requests for a second opinion, on the other replicas."""
 
     def __init__(
         self,
@@ -349,7 +369,10 @@ class OpinionGiver(Listener):
         ports: OpenPorts,
         max_probes: int = 0,
     ) -> None:
-        """``max_probes`` is the limit for checks, which is unused on a follower."""
+        """``max_probes`` is the concurrency limit of health checks.
+
+        A follower runs no health checks, so it can use that limit for second opinions.
+        """
         self._context = context
         self._clock = context.clock
         self._node_id = context.view().node_id
@@ -358,8 +381,9 @@ class OpinionGiver(Listener):
         self._settings = settings
         self._lane = context.pacer.lane("opinions")
         self._max_open = self._fitting = max(LEAST_OPEN, max_probes)
-        # A follower needs its own limit. The leader's count misses the probes that
-        # still run for withdrawn questions, or for a former leader's questions.
+        # A follower needs its own limit on concurrent probes. The leader's limit does
+        # not cover the probes that still run for withdrawn questions, or for a former
+        # leader's questions.
         self._places = Places(context.clock, self._max_open)
         self._of_checks: FairQueue[_Asked] = FairQueue(
             attrgetter("holder"), self._places
@@ -368,7 +392,8 @@ class OpinionGiver(Listener):
         self._of_ports = WorkQueue[_AskedId, _Asked](
             capacity=WAITING_PER_OPEN * LEAST_OPEN
         )
-        # The opinions to send, each with the position of its Suspect.
+        # The opinions to send, each with the log position of the Suspect that it
+        # answers.
         self._opinions: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
 
@@ -430,7 +455,8 @@ class OpinionGiver(Listener):
     async def _probe(self, asked: _Asked) -> None:
         await self._lane.pause()
         probes = self._probes(asked)
-        # Await a single probe in this task, so that the pacer measures it.
+        # Await a single probe directly in this task, so that the pacer measures its CPU
+        # time.
         if len(probes) == 1:
             results = [await probes[0]]
         else:
@@ -469,7 +495,10 @@ class OpinionGiver(Listener):
         ]
 
     async def _send(self, opinions: list[tuple[int, ProbeOpinion]]) -> None:
-        """Propose one Opinion for each Suspect, which has at most ``MAX_ITEMS``."""
+        """Propose these opinions, in one Opinion command per Suspect command.
+
+        A Suspect has at most ``MAX_ITEMS`` items, so each Opinion fits that limit.
+        """
         by_question: dict[int, list[ProbeOpinion]] = {}
         for position, opinion in opinions:
             by_question.setdefault(position, []).append(opinion)

@@ -1,20 +1,22 @@
-"""A leader task that unlists the copies that have died together with their sync.
+"""A leader task that unlists the instances that have died together with their sync.
 
     sync silent --> probe the ports of its machine --> fail twice --> second opinion
                                                                       --> unhealthy
     the port answers, or the sync is back ----------------------------> healthy
 
-1. A silent sync alone unlists nothing. A replica votes against a copy only if it has
-   reached the copy's port before: see ``open_ports``.
-2. A sync that cannot read its source counts as silent, too, because it has no news
-   about its copies.
+1. A *copy* is a registration that a sync has made for a pod or container. No copy is
+   unlisted merely because its sync has stopped reporting. A replica votes against a
+   copy only if it has reached the copy's port before: see ``open_ports``.
+2. A sync that cannot read its source (such as Docker) also counts as silent, because it
+   has no news about its copies.
 3. Silence is measured in lease time, so no sync counts as silent just because the
    registry had no leader.
 4. If most of these copies fail together, on several machines, a network failure is the
-   more likely cause. The verdicts are then held back, as in a mass expiry.
-5. A new leader reverses a verdict only if the port responds, or if that leader has
-   itself seen the sync report. (After a restart, every sync seems to have just
-   reported.)
+   more likely cause. The copies then stay listed for a while (a *hold*), as in a mass
+   expiry of leases.
+5. A new leader lists an unlisted copy again only if its port responds, or if that
+   leader has itself seen a report from the sync. (After a restart, the log's replay
+   makes every sync seem to have just reported.)
 """
 
 import asyncio
@@ -46,14 +48,15 @@ from registry.state.catalog.syncs.syncs import GONE_S, REPORT_EACH_S, SyncRecord
 LOOK_EACH_S = 1.0
 # How often the other replicas are asked about a port that the leader has never reached.
 ASK_EACH_S = 30.0
-# How long verdicts are held back. A mass expiry holds leases equally long by default.
+# How long dead-looking instances stay listed if many fail at once. By default, a mass
+# expiry holds back leases for the same time.
 HOLD_S = 300.0
 
 log = structlog.get_logger()
 
 
 class SilentSyncs(Listener):
-    """Probes the copies of silent syncs while this replica leads."""
+    """Probes the instances of syncs that have stopped reporting, on the leader."""
 
     def __init__(
         self,
@@ -64,7 +67,7 @@ class SilentSyncs(Listener):
         since_s: Callable[[int], float],
         are_leases_held: Callable[[], bool],
     ) -> None:
-        """``since_s`` returns the lease time that has passed since a position."""
+        """``since_s`` returns the lease time that has passed since a log position."""
         self.context = context
         self.ports = ports
         self.max_probes = max_probes
@@ -75,7 +78,7 @@ class SilentSyncs(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader rereads all."""
+        """Do nothing: only followers load snapshots, and they do not run this task."""
 
     def suspected(self, position: int, command: Suspect) -> None:
         if self._leadership is not None:
@@ -91,7 +94,11 @@ class SilentSyncs(Listener):
 
     @property
     def held(self) -> int | None:
-        """During a hold, the number of held copies that are needed. Else None."""
+        """The number of instances that stay listed only because many failed at once.
+
+        Instances of services that may be empty are not counted. None if no instances
+        are being held back.
+        """
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
 
@@ -111,7 +118,7 @@ class _SyncStatus(Enum):
     """Whether a sync is reporting, as far as this leader knows."""
 
     SILENT = auto()
-    # Its last report is recent, but it may not have corrected its copies yet.
+    # The sync has reported recently, but may not have updated its registrations yet.
     UNSURE = auto()
     HEARD = auto()
 
@@ -119,7 +126,7 @@ class _SyncStatus(Enum):
 @dataclass(slots=True)
 class _Sync:
     sync_status: _SyncStatus
-    # The position of the report at which the sync entered this state.
+    # The log position of the report at which the sync entered this status.
     position: int
 
 
@@ -139,7 +146,7 @@ class _Leadership:
             self, duty.ports, self._clock, duty.max_probes
         )
         self._statuses = StatusChanges(context, self._checks, failed=self._look_again)
-        # The checks that most replicas have found dead since the last round.
+        # The checks that most replicas have found dead since ``_unlist_dead`` last ran.
         self._dead: dict[RunningCheck, None] = {}
         # The ports that the leader has never reached, queued for a second opinion.
         # Other replicas may have reached them.
@@ -147,10 +154,10 @@ class _Leadership:
         # The ports in ``_unsure`` whose last probe failed at the other replicas.
         self._failed_there: set[RunningCheck] = set()
         self._held_since_s: float | None = None
-        # When to decide again whether the hold continues.
+        # When to decide again whether to keep holding back the unlisting of instances.
         self._judge_s = 0.0
         self.opinions = SecondOpinion(context, self)
-        # The copies to compare with the catalog in the next round.
+        # The instances to compare with the catalog in the next iteration of ``run``.
         self.outdated: dict[InstanceKey, None] = {}
         self.needed = 0
 
@@ -207,7 +214,7 @@ class _Leadership:
         return self._duty.since_s(record.position) + record.report.source_age_s
 
     def _follow(self, key: InstanceKey) -> None:
-        """Begin, continue or end the probes of one copy."""
+        """Begin, continue or end the port probes of one synced instance."""
         slot = self._catalog.instances.slot(key)
         sync = self._syncs.get(self._ports.syncs.get(key, ""))
         if slot is None or sync is None or not _is_probed(slot, sync.sync_status):
@@ -262,7 +269,10 @@ class _Leadership:
             self.opinions.ask(checked)
 
     def _ask_about_unsure(self) -> None:
-        """Ask about unsure ports, using the capacity that other questions leave."""
+        """Ask the other replicas about ports that the leader has never reached.
+
+        These questions use only the capacity that other questions leave.
+        """
         room = 0 if self.is_holding else self.opinions.room
         for checked in list(islice(self._unsure, room)):
             del self._unsure[checked]
@@ -277,7 +287,7 @@ class _Leadership:
             self._list_again(checked)
         elif checked.fails_here or checked in self._failed_there:
             self._dead[checked] = None
-        else:  # One failure is not enough.
+        else:  # One failure at the other replicas is not enough, so ask them again.
             self._failed_there.add(checked)
             self._unsure[checked] = None
 
@@ -289,7 +299,10 @@ class _Leadership:
             self._statuses.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
 
     async def _unlist_dead(self) -> None:
-        """Unlist the dead copies, except during a hold. Later probes will retry."""
+        """Unlist the dead instances, unless too many have failed at once.
+
+        Instances that are spared now are found dead again by later probes.
+        """
         is_due = self._held_since_s is not None and self._clock.now_s() >= self._judge_s
         if self._dead or is_due:
             await self._judge_hold()
@@ -329,9 +342,10 @@ class _Leadership:
             )
 
     def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
-        """True if the copy's sync has missed reports, and its port has not passed.
+        """True if the instance's sync is overdue, and its last probe did not pass.
 
-        If a network breaks, all its syncs fall silent within one report interval.
+        A sync is overdue after two report intervals. That is long enough: if a network
+        breaks, all its syncs fall silent within one interval.
         """
         record = self._catalog.syncs.records.get(sync)
         if record is None or record.is_applied:
@@ -342,7 +356,7 @@ class _Leadership:
 
 
 def _is_unlisted(slot: Slot) -> bool:
-    """True if this task has marked the copy unhealthy."""
+    """True if ``SilentSyncs`` has marked this instance unhealthy."""
     return kind_of(slot.cause) is CauseKind.PORT_CLOSED
 
 

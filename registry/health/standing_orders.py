@@ -3,23 +3,24 @@
     scheduler --passed, and nothing to do--> worker --the same pass--> reported in bulk
         ^----------- anything else ------------'
 
-A *standing order* tells a worker to probe a check at its interval. The worker decides
-nothing. It returns the check to the leader as soon as a result differs from the last
-one, or if it has no capacity for the probe. The leader then handles the check as usual.
+A *standing order* tells a worker process to probe a check at its interval. The worker
+decides nothing. It returns the check to the leader as soon as a result differs from the
+previous result, or if it has no capacity for the probe. The leader then handles the
+check as usual.
 
 1. A check is in the scheduler or has one standing order, never both.
-2. Only a reported pass renews a lease. An order by itself proves nothing.
+2. Only a reported pass renews a lease. Having a standing order does not renew it.
 3. The leader recalls an order when anything happens to its instance. A probe in
    progress finishes, and its result comes back with the check.
-4. All orders end when the set of workers changes, as when one dies or hangs. The checks
-   keep their due times, so they count as late. A probe may then be made twice, so a
-   request that must not be repeated gets no order.
+4. All orders end when the set of workers changes, for example when a worker dies or
+   hangs. The checks keep their due times, so any delay shows as lag. A probe may then
+   be made twice, so a check whose request must not be repeated never gets an order.
 5. Orders run only while the workers use less than half of the probe limit, and their
-   probes count against the scheduler's limit. So only the scheduler has to deal with a
-   shortage.
-6. A worker that lacks CPU keeps its orders, and reports its lag. Returning them would
-   cost more CPU, so the overload would never end. The leader recalls an order before
-   its lease could end.
+   probes count against the scheduler's limit. So only the scheduler has to deal with
+   reaching the limit.
+6. A worker that lacks CPU keeps its orders, and reports its lag. Returning the orders
+   would cost more CPU, so the overload would never end. The leader recalls an order
+   before the instance's lease could end.
 """
 
 import asyncio
@@ -34,80 +35,89 @@ from registry.health.running_check import RunningCheck
 from registry.health.scheduler import HURRIED_TURN_WORK, Scheduler
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
-# The number of the order, when the probe began, and how long it took.
+# A passed probe, as a worker reports it: (number of the standing order, start time,
+# duration).
 Pass = tuple[int, float, float]
-# The number of the order, when its last probe began, and that probe's result if it has
-# not been reported as a pass.
+# A check that a worker hands back to the leader: (number of the standing order, start
+# time of its last probe, that probe's result). The result is None if there is none that
+# the leader must handle.
 Returned = tuple[int, float, ProbeResult | None]
 
-# A worker may outlive a leadership, so no number is used twice.
+# Numbers for standing orders. A worker may outlive a term of leadership, so no number
+# is ever used twice.
 _numbers = count(1)
 
 
 class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """An order to probe one check periodically.
+    """Tells a worker process to probe one check periodically.
 
-    Times are monotonic, and the same in all processes.
+    Times come from the monotonic clock, which is the same in all processes.
     """
 
     number: int
     target: ProbeTarget
-    # See ``RunningCheck.holder``.
+    # The service name under which this check counts in `fair_queue`.
     holder: str
     due_s: float
     period_s: float
-    # The result that the leader last saw. A different result ends the order.
+    # ``cause`` and ``is_warning`` are the result that the leader last saw. After a
+    # different result, the worker hands the check back.
     cause: str
     is_warning: bool
 
 
 class Workers(Prober, Protocol):
-    """Other processes that probe. They report to ``standing``, if there is one."""
+    """The worker processes that probe for the leader.
+
+    They report the results of repeated checks to ``standing``, unless that is None.
+    """
 
     standing: StandingOrders | None
-    # The workers start no probe for an order while they have this many probes in total.
+    # While the workers run this many probes in total, they start no probe for a
+    # standing order.
     room: int
 
     @property
     def take_orders(self) -> bool:
-        """True if there are workers, with capacity and memory for more orders."""
+        """True if workers exist, with the capacity and memory to repeat more checks."""
 
     @property
     def repeating(self) -> int:
-        """The number of standing-order probes in flight, as last reported."""
+        """The number of probes in flight that workers began on their own schedule."""
 
     def stand(self, order: StandingOrder) -> None:
-        """Give an order to the worker of its address."""
+        """Give a standing order to the worker that handles its target's address."""
 
     def recall(self, number: int, host: str, port: int) -> None:
-        """Ask the worker of an address to return an order."""
+        """Ask the worker that handles this address to hand a repeated check back."""
 
     def end_orders(self) -> None:
-        """Make all workers forget their orders, and tell ``standing``."""
+        """Make all workers stop repeating checks, and notify ``standing``."""
 
 
 class Owner(Protocol):
-    """Judges the checks."""
+    """The component that handles the results of the checks."""
 
     def passed_again(self, checked: RunningCheck, at_s: float, took_s: float) -> None:
-        """Take a pass of a check that keeps its order."""
+        """Handle a pass of a check that a worker continues to repeat."""
 
     def probed(
         self, checked: RunningCheck, result: ProbeResult, started_s: float
     ) -> None:
-        """Take a result, and enter the check again."""
+        """Handle a probe's result, and schedule the check's next probe."""
 
 
 class _Given(msgspec.Struct, gc=False):
     checked: RunningCheck
     period_s: float
     due_s: float
-    # For a recalled order, the latest time for the check's next probe.
+    # If we have asked the worker to hand the check back: the latest time for the
+    # check's next probe.
     by_s: float = inf
 
 
 class StandingOrders:
-    """The standing orders of the current leader. Empty if there are no workers."""
+    """The checks that the current leader has delegated to worker processes."""
 
     def __init__(
         self,
@@ -120,8 +130,9 @@ class StandingOrders:
         self._owner, self._scheduler = owner, scheduler
         self._workers, self._clock = workers, clock
         self._given: dict[int, _Given] = {}
-        # The orders that the workers have dropped, and since when the oldest has been
-        # waiting to return to the scheduler.
+        # The numbers of the standing orders that the workers have dropped, and the time
+        # since which the oldest of their checks has been waiting to return to the
+        # scheduler.
         self._ended: list[int] = []
         self._ended_s = inf
         self._has_ended = asyncio.Event()
@@ -139,7 +150,7 @@ class StandingOrders:
 
     @property
     def has_room(self) -> bool:
-        """True if a worker can take an order now."""
+        """True if another check can be delegated to a worker now."""
         return self._workers is not None and self._workers.take_orders
 
     @property
@@ -155,7 +166,7 @@ class StandingOrders:
         self.share_room()
 
     def share_room(self) -> None:
-        """Give the scheduler the part of the limit that standing orders do not use."""
+        """Give the scheduler the part of the probe limit that workers do not use."""
         most = self._max_at_once
         self._scheduler.limit(most - min(self.repeating, most // 2))
 
@@ -176,14 +187,14 @@ class StandingOrders:
         self._workers.stand(order)
 
     def recall(self, checked: RunningCheck, by_s: float = inf) -> None:
-        """Get a check back if it has an order, and probe it by ``by_s``."""
+        """Take a check back from its worker, if any, and probe it by ``by_s``."""
         given = self._given.get(checked.order)
         if given is not None and self._workers is not None:
             given.by_s = min(given.by_s, by_s)
             self._workers.recall(checked.order, checked.plan.host, checked.plan.port)
 
     def drop(self, checked: RunningCheck) -> None:
-        """End the order of a check that no longer exists, and ignore its results."""
+        """Stop repeating a check that no longer exists, and ignore its results."""
         self.recall(checked)
         self._given.pop(checked.order, None)
 
@@ -214,13 +225,13 @@ class StandingOrders:
             self._scheduler.fail(defect)
 
     def all_ended(self) -> None:
-        """Note that the workers have forgotten all orders."""
+        """Note that the workers have stopped repeating all checks."""
         self._ended = list(self._given)
         self._ended_s = min(self._ended_s, self._clock.now_s())
         self._has_ended.set()
 
     async def run(self) -> None:
-        """Move the checks of ended orders to the scheduler, until cancelled."""
+        """Move checks that workers have dropped to the scheduler, until cancelled."""
         while True:
             await self._has_ended.wait()
             self.share_room()
@@ -232,7 +243,7 @@ class StandingOrders:
             self._ended_s = inf
 
     def close(self) -> None:
-        """End all orders, because this replica no longer leads."""
+        """Make the workers stop repeating checks, as this replica no longer leads."""
         self._given.clear()
         if self._workers is not None:
             self._workers.standing = None

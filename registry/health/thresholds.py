@@ -2,7 +2,7 @@
 
 This module does no I/O. The catalog is the source of truth for the status (``follow``).
 A judgement only says what should be proposed, and repeats that after each probe until
-the catalog shows it. So a lost proposal needs no special handling.
+the catalog shows the new status. So a lost proposal needs no special handling.
 
     starting, healthy --`failures` failed in a row--> SUSPECT (second opinion)
     unhealthy --failed, every 300 s--> SUSPECT: the other replicas may reach it
@@ -19,19 +19,20 @@ Time from the start of one probe to the start of the next:
     passed, but not yet enough   1 s; held as flapping: 1, 1, 2, 4 ... s
 
 A strict check (``Plan.is_strict``) gets none of these shorter delays, and is never held
-as flapping, because its client has asked for an exact interval and thresholds. It is
-probed sooner only when a status change failed to commit.
+as flapping, because its client has asked for an exact interval and thresholds. Such a
+check is probed sooner only when a status change failed to commit.
 
-After `failures` failed probes the interval applies again, so that a partitioned leader
-does not probe an instance every second that the other replicas can reach.
+`failures` and `successes` are the check's thresholds. Once `failures` is reached, the
+normal interval applies again. Otherwise a leader that cannot reach an instance would
+probe it every second, although the other replicas can reach it.
 
 If the lease would end before the next probe, the other replicas are asked before
-`failures` is reached, because their success may be the instance's only proof of life.
-This happens when thousands of targets hang at once.
+`failures` is reached, because their passed probes may be the only way to renew the
+lease. This happens when thousands of targets hang at once.
 
 An inconclusive probe does not count, and is repeated after at most 10 s. If the
-registry was merely stalled, the probe is repeated after 1 s: while thousands of targets
-hang, every short stall affects some of their probes.
+registry was merely stalled, the probe is repeated after only 1 s. That matters while
+thousands of targets hang, since every short stall then spoils some of their probes.
 """
 
 import math
@@ -48,13 +49,13 @@ SOON_S = 1.0
 # A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
 INCONCLUSIVE_RETRY_S = 10.0
-# The usual time for a second opinion, in addition to the probes' timeout. A lease
-# allows ``check_plan.OPINIONS_S`` for it.
+# The usual time that a second opinion takes, in addition to the probes' timeout. The
+# length of a lease allows ``check_plan.OPINIONS_S`` for this.
 ANSWERED_S = 2.0
-# How often the other replicas are asked about an unhealthy instance. It may have
-# recovered, with only the leader unable to reach it.
+# How often the other replicas are asked about an unhealthy instance. The instance may
+# have recovered, with only the leader unable to reach it.
 ASKED_AGAIN_S = 300.0
-# How often they are asked about a container that may still be starting.
+# How often the other replicas are asked about a container that may still be starting.
 ASKED_AT_START_S = 30.0
 FLAPPING_CHANGES = 5
 FLAPPING_INTERVALS = 5
@@ -84,11 +85,12 @@ class ProbeAction(Enum):
     """What to do after a probe."""
 
     NOTHING = "nothing"
-    # Too many failures in a row. Mark it unhealthy if the other replicas agree.
+    # Too many failures in a row. Mark the instance unhealthy if the other replicas
+    # agree.
     SUSPECT = "suspect"
-    # Mark it healthy.
+    # Mark the instance healthy.
     PASS = "pass"
-    # Keep it unhealthy, with flapping as the cause.
+    # Keep the instance unhealthy, with flapping as the cause.
     HOLD = "hold"
 
 
@@ -96,9 +98,9 @@ class Step(msgspec.Struct, frozen=True, gc=False):
     """The action to take after a probe, and the delay until the next probe."""
 
     action: ProbeAction
-    # Empty if there is nothing to do.
+    # The cause to store with the new status; empty if the action is NOTHING.
     cause: str
-    # From the start of this probe to the start of the next.
+    # The time from the start of this probe to the start of the next.
     delay_s: float
     # True for a new registration's first success. The caller then randomizes the delay,
     # to spread the probes in time.
@@ -113,11 +115,11 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     _plan: Plan
     status: Status
-    # When this leader took over, for a check that existed before. Such a check starts
-    # at its normal interval.
+    # When this leader took over, if the check existed before that; else infinity. Such
+    # a check is probed at its normal interval from the start.
     begun_s: float = math.inf
     is_expired: bool = False
-    # Until then, failed probes leave a starting instance as it is.
+    # Until this time, failed probes do not make a starting instance unhealthy.
     starts_until_s: float = 0.0
     failures: int = 0
     passes: int = 0
@@ -125,20 +127,22 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     _asked_s: float = -math.inf
     # When the last probe ended.
     _seen_s: float | None = None
-    # The time of the last proof of life: a passed probe, or a pass at the other
-    # replicas. Initially it is the former leader's last renewal.
+    # When the instance was last known to be alive, because a probe passed here or on
+    # the other replicas. Initially this is the time of the former leader's last
+    # renewal.
     _life_s: float = 0.0
     _changes_s: tuple[float, ...] = ()
     _passing_since_s: float | None = None
     # Until this time, a new registration is probed every ``soon_s``.
     _warm_until_s: float = -math.inf
-    # Failed probes since it turned unhealthy: the exponent of the back-off.
+    # The number of failed probes since the check turned unhealthy. This is the exponent
+    # of the back-off.
     _backoff: int = 0
 
     def __post_init__(self) -> None:
         plan = self._plan
         self._ask_after = plan.failures
-        # The former leader's last proof is usually no older than this.
+        # The former leader's last renewal of the lease is usually no older than this.
         self._life_s = self.begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._backoff = math.ceil(math.log2(plan.interval_s / self.soon_s))
 
@@ -151,7 +155,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         now_s: float,
         former: Judgement | None = None,
     ) -> Judgement:
-        """Start judging a new registration. It inherits only the flapping history."""
+        """Start judging a new registration; it inherits only the flapping history."""
         judgement = cls(plan, status)
         judgement._warm_until_s = now_s + min(plan.interval_s, WARM_S)
         judgement._backoff = 0
@@ -161,12 +165,12 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
             if former.status is not status:
                 judgement._note_change(now_s)
             if judgement._recent_changes(now_s) >= FLAPPING_CHANGES:
-                # It is flapping, so one failure is enough.
+                # The instance is flapping, so one failure is enough to suspect it.
                 judgement.failures = plan.failures - 1
         return judgement
 
     def follow(self, status: Status, *, is_expired: bool, now_s: float) -> bool:
-        """Adopt the catalog's status. Return True if it has just turned unhealthy."""
+        """Adopt the catalog's status; return True if it has changed to unhealthy."""
         self.is_expired = is_expired
         if status is self.status:
             return False
@@ -200,17 +204,18 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         self.passes += 1
 
     def last_renewed(self, at_s: float) -> None:
-        """Correct the assumed time of the last proof of life, if it was earlier.
+        """Correct our guess of when the lease was last renewed, if ``at_s`` is earlier.
 
-        The lease is older than usual if the former leader's probes failed, too.
+        The last renewal is older than usual if the former leader's probes also failed.
         """
         self._life_s = min(self._life_s, at_s)
 
     def others_disagreed(self, now_s: float) -> None:
         """Record that the other replicas reached the instance.
 
-        They are asked again after another `failures` failed probes. If the lease would
-        end before that, they are asked earlier, since their answer is what renews it.
+        They are asked again once the failure threshold has been reached once more. If
+        the lease would end before that, they are asked earlier, since their answer is
+        what renews it.
         """
         self._ask_after = self.failures + self._plan.failures
         self._asked_s = self._life_s = now_s
@@ -220,7 +225,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         return self.status is Status.STARTING and now_s < self.starts_until_s
 
     def silence_s(self, now_s: float) -> float:
-        """Return the time since the last proof of life."""
+        """Return the time since the instance was last known to be alive."""
         return max(0.0, now_s - self._life_s)
 
     @property
@@ -231,7 +236,10 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     @property
     def must_wait(self) -> bool:
-        """True if the check is strict, and its probes do not call for a change yet."""
+        """True if a strict check has not yet reached its threshold for a change.
+
+        A strict check has an exact interval and thresholds: see ``Plan.is_strict``.
+        """
         plan, status = self._plan, self.status
         if not plan.is_strict:
             return False

@@ -1,18 +1,18 @@
 """Records when this replica applied each log index, in lease time.
 
-A lease stores the position of its last renewal, and this one small table maps that
-position to a time. So a renewal needs no timestamp, and every replica has the times
-that it needs if it becomes the leader.
+Lease time is the clock in `clock.py`. A lease stores the log position of its last
+renewal, and this one small table maps that position to a time. So a renewal needs no
+timestamp, and every replica has the times that it needs if it becomes the leader.
 
     level 0  buckets of 20 ms, the newest     each bucket: its last index and time
     level 1  buckets of 80 ms, older ones
     level 2  buckets of 320 ms, ...           LENGTH buckets a level: bounded memory
 
-A lookup returns the last time of the bucket. That is never too early, and too late by
-at most the width of the bucket, which grows with age (20 ms within a lease of five
-minutes). An index that is older than the table gets the table's first time. So after a
-restart, all restored entries count as applied at the moment of the restore. This module
-does no I/O and reads no clock.
+A lookup returns the last time of the bucket. That time is never too early. It is too
+late by at most the width of the bucket, which is 20 ms for the last five minutes and
+grows with age. An index that is older than the table gets the table's first time. So
+after a restart, all restored entries count as applied at the moment of the restore.
+This module does no I/O and reads no clock.
 """
 
 from array import array
@@ -24,12 +24,16 @@ LEVELS = 8
 # Buckets per level. Level 0 alone covers five minutes, and all levels together cover
 # three months.
 LENGTH = 16_384
-# How many of the newest buckets of level 0 are searched first.
+# A lookup first searches this many of the newest buckets of level 0, as a fast path.
 RECENT = 8
 
 
 class ApplyTimes:
-    """Invariant: indexes rise within a level, and from each level to the finer one."""
+    """Maps each log index to the time at which this replica applied it.
+
+    Invariant: indexes rise within a level, and each level's indexes are higher than
+    those of the next coarser level.
+    """
 
     __slots__ = ("_length", "_levels")
 
@@ -44,19 +48,19 @@ class ApplyTimes:
         self._append(0, index, at_s)
 
     def note(self, index: int, at_s: float) -> None:
-        """Note that ``index`` was applied now."""
+        """Note that ``index`` was applied at ``at_s``."""
         self._append(0, index, at_s)
 
     def at(self, index: int) -> float:
         """Return when an index was applied, or a slightly later time.
 
-        For an index that is not applied yet, that is the time of the last one. In an
-        empty table it is 0.0.
+        For an index that is not applied yet, the result is the time of the last applied
+        index. If the table is empty, the result is 0.0.
         """
         indexes, times = self._levels[0]
         recent = len(indexes) - RECENT
         if recent >= 0 and index > indexes[recent]:
-            # The usual case: it was applied a moment ago.
+            # The usual case: the index was applied a moment ago.
             place = bisect_left(indexes, index, recent)
             return times[place] if place < len(times) else times[-1]
         newest = 0.0
@@ -69,7 +73,7 @@ class ApplyTimes:
         return newest
 
     def last_before(self, at_s: float) -> int:
-        """Return the newest index that was certainly applied by then; 0 if unknown."""
+        """Return the newest index that was surely applied by ``at_s``; 0 if unknown."""
         found = 0
         for indexes, times in reversed(self._levels):
             place = bisect_left(times, at_s)
@@ -82,8 +86,8 @@ class ApplyTimes:
     def _append(self, level: int, index: int, at_s: float) -> None:
         indexes, times = self._levels[level]
         width_s = WIDTH_S * FACTOR**level
-        # Lease time may go back slightly (see LeaseClock.read), but never to another
-        # bucket.
+        # Lease time may go back slightly (see LeaseClock.read). An earlier time is then
+        # merged into the newest bucket.
         if times and at_s // width_s <= times[-1] // width_s:
             indexes[-1] = index
             times[-1] = max(times[-1], at_s)
@@ -94,10 +98,11 @@ class ApplyTimes:
             self._move_older(level)
 
     def _move_older(self, level: int) -> None:
-        """Move the older half to the next level, or drop it from the last one.
+        """Move the older half of a level's buckets to the next coarser level.
 
-        Dropped indexes then have the time of the oldest that is left. It is later, so
-        safe.
+        The coarsest level drops its older half instead. Dropped indexes then get the
+        time of the oldest remaining bucket. That time is too late, which is safe: a
+        lease can only last longer.
         """
         indexes, times = self._levels[level]
         if level + 1 < LEVELS:

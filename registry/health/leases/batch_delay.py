@@ -1,28 +1,31 @@
 """Decides how long a heartbeat may be delayed, so that several share a log entry.
 
-A *proof* (of life) is a heartbeat or the report of a TTL check. A client that sends the
-proofs of many instances one after another would be slowed by every delay. So a proof
-gets a long delay only if its client paused for a long time before sending it, and the
-delay is a small fraction of that pause. This module reads no clock: the caller passes
-the time.
+Everything here about heartbeats also applies to the reports of TTL checks. A client
+that sends the heartbeats of many instances one after another would be slowed by every
+delay. So a heartbeat gets a long delay only if its client paused for a long time before
+sending it, and the delay is a small fraction of that pause. This module reads no clock:
+the caller passes the time.
 
 1. A client is identified by its connection if that connection has had a response
    before, and otherwise by its address. But a script may keep one connection per
-   instance. So an address that has sent a series of proofs counts as one client, unless
-   its proofs overlap, which shows that several clients share the address.
-2. The pause that counts is the shorter of the client's last two, so the first proof of
-   a script's round is not delayed either. A new client, or one with a proof still in
-   flight, counts as not having paused.
-3. A *row* is a few proofs that each follow right after the previous response, and so
-   come from one sender. For some minutes after a row, the client counts as not pausing,
-   and each further proof of the row cancels one overlap. A *series* is a row, or a
-   longer run of proofs without a long pause.
-4. A client with several instances may use the replicas in turn. To each replica, its
-   pauses then look longer by a factor of the number of replicas.
-5. If a connection's proof immediately follows a response to its address, twice in
-   succession, the connection has not paused either. It belongs to a script, even if
-   other clients share the address.
-6. On a nearly idle replica no proof is delayed, as batching would save little.
+   instance. So an address that has sent a series of heartbeats (rule 3) counts as one
+   client. The exception is an address whose heartbeats overlap in time, which shows
+   that several clients share it.
+2. The pause that counts is the shorter of the client's last two pauses. So when a
+   script wakes up to send all its heartbeats, even its first heartbeat is not delayed.
+   A new client, or a client with a heartbeat still in flight, counts as not having
+   paused.
+3. A *row* is a few heartbeats that each follow right after the previous response, and
+   so come from one sender. For some minutes after a row, the client counts as not
+   pausing. Each further heartbeat of the row also lowers the address's count of
+   overlaps by one. A *series* is a row, or a longer run of heartbeats without a long
+   pause.
+4. A client with several instances may send its heartbeats to the replicas round-robin.
+   To each replica, its pauses then look longer by a factor of the number of replicas.
+5. If a connection's heartbeat immediately follows a response to its address, twice in
+   succession, the connection counts as not having paused. Such a connection belongs to
+   a script, even if other clients share the address.
+6. On a nearly idle replica no heartbeat is delayed, as batching would save little.
 """
 
 from collections import OrderedDict, deque
@@ -31,32 +34,41 @@ from math import inf
 import msgspec
 
 AT_ONCE = 0.0
-# The wait of a client without a long pause, and the longest wait of any client.
+# SHORT_WAIT_S is the delay of a heartbeat whose client made no long pause before it.
+# LONG_WAIT_S is the longest delay of any heartbeat.
 SHORT_WAIT_S, LONG_WAIT_S = 0.02, 0.25
-# A pause is long if it lasts this time multiplied by the number of replicas (rule 4).
+# A client's pause between heartbeats counts as long if it lasts this time multiplied by
+# the number of replicas (rule 4).
 LONG_PAUSE_S = 0.8
-# The wait, as a share of a long pause.
+# After a long pause, the heartbeat is delayed by this fraction of the pause.
 PAUSE_SHARE = 1 / 12
-# A row is ROW consecutive pauses that are each shorter than QUICK_S.
+# A client is sending back to back (a "row", rule 3) after ROW consecutive pauses that
+# are each shorter than QUICK_S.
 ROW, QUICK_S = 3, 0.1
-# A series is this many consecutive pauses that are not long. Independent
-# instances on a host seldom make one, unless there are dozens.
+# An address is treated as one script (a "series", rule 3) after this many consecutive
+# heartbeats without a long pause. Independent instances on one host seldom reach this
+# number, unless there are dozens of them.
 SERIES = 6
-# A proof that arrives within this time of a response follows it immediately (rule 5).
+# A heartbeat that arrives within this time of a response counts as following that
+# response immediately (rule 5).
 FOLLOWS_S = 0.005
-# The cap on an address's overlap count. The overlaps outweigh the rows that occur by
-# chance at a busy shared address.
+# The cap on an address's count of overlapping heartbeats. The address counts as shared
+# until back-to-back heartbeats have reduced that count to 0. The cap is high enough
+# that this does not happen by chance at a busy shared address.
 MAX_OVERLAPS = 8
-# How long a row, a series and an overlap are remembered.
+# How long we remember that a client sent a row or a series (rule 3), or that its
+# heartbeats overlapped.
 REMEMBERED_S = 300.0
-# A replica is nearly idle with fewer proofs than this in the last second.
+# With fewer heartbeats than this in the last second, the replica is nearly idle, and
+# delays no heartbeat.
 BUSY_PROOFS = 8
-# With more addresses, the oldest one is forgotten, and then counts as a new client.
+# The most client addresses to track. Beyond that, the oldest address is forgotten, and
+# then counts as a new client.
 MAX_ADDRESSES = 65_536
 
 
 class Pace(msgspec.Struct, gc=False):
-    """The timing of the proofs from one address or one connection."""
+    """The timing of the heartbeats from one address or one connection."""
 
     unanswered: int = 0
     answered_s: float | None = None
@@ -64,17 +76,19 @@ class Pace(msgspec.Struct, gc=False):
     quick_pauses: int = 0
     short_pauses: int = 0
     overlaps: int = 0
-    # The id in the last proof, and whether that proof immediately followed a response.
+    # The service id in the last heartbeat, and whether that heartbeat immediately
+    # followed a response.
     service_id: str = ""
     has_followed: bool = False
     in_row_until_s: float = -inf
     in_series_until_s: float = -inf
     shared_until_s: float = -inf
-    # Until this time, the connection's proofs get IN_A_ROW as their sender.
+    # Until this time, the connection's heartbeats use the shared sender IN_A_ROW, which
+    # skips the bookkeeping.
     busy_until_s: float = -inf
 
     def arrived(self, now_s: float, long_pause_s: float) -> float:
-        """Record a proof, and return the client's effective pause (rule 2)."""
+        """Record a heartbeat, and return the client's effective pause (rule 2)."""
         self.unanswered += 1
         if self.unanswered > 1:
             self.shared_until_s = now_s + REMEMBERED_S
@@ -101,22 +115,22 @@ class Pace(msgspec.Struct, gc=False):
 
 
 class Sender(msgspec.Struct, gc=False):
-    """The client of one proof."""
+    """The client that sent one heartbeat or TTL check report."""
 
     address: str
-    # The connection's pace, or a fresh one if the connection does not identify the
-    # client.
+    # The timing of this connection's heartbeats. It is a new, empty `Pace` if the
+    # connection does not identify the client.
     connection: Pace
-    # The address's pace, set when the proof arrives. While it is None, ``answered``
-    # does nothing.
+    # The timing of this address's heartbeats, set when the heartbeat arrives. While it
+    # is None, ``answered`` does nothing.
     at_address: Pace | None = None
-    # How long the proof was held, if it had more than the short wait.
+    # How long the heartbeat was delayed, if it was allowed more than SHORT_WAIT_S.
     waited_s: float = 0.0
-    # True if its client sends one proof right after another.
+    # True if this client sends its heartbeats back to back.
     is_in_row: bool = False
 
     def answered(self, now_s: float) -> None:
-        """Record the response, or the failure, of a proof that has ``arrived``."""
+        """Record that a heartbeat was answered or has failed, after ``arrived``."""
         if (at_address := self.at_address) is not None:
             connection = self.connection
             at_address.unanswered -= 1
@@ -124,14 +138,14 @@ class Sender(msgspec.Struct, gc=False):
             at_address.answered_s = connection.answered_s = now_s
 
 
-# A shared sender for any connection that is currently sending proofs back to back. Its
-# proofs get the short wait without further bookkeeping, which would cost a saturated
-# replica a few percent of its CPU.
+# A shared sender for any connection that is currently sending heartbeats back to back.
+# Its heartbeats are delayed by SHORT_WAIT_S without further bookkeeping, which would
+# cost a saturated replica a few percent of its CPU.
 IN_A_ROW = Sender("", Pace(in_row_until_s=inf), is_in_row=True)
 
 
 class BatchDelay:
-    """Tracks the pace of each client of this replica, and derives its wait."""
+    """Tracks how often each client sends heartbeats, and derives their delay."""
 
     def __init__(self) -> None:
         self.replicas = 3
@@ -139,7 +153,10 @@ class BatchDelay:
         self._arrivals_s = deque([-inf], maxlen=BUSY_PROOFS)
 
     def arrived(self, sender: Sender, service_id: str, now_s: float) -> float:
-        """Note a proof. Return AT_ONCE, or a wait from SHORT_WAIT_S to LONG_WAIT_S."""
+        """Record a heartbeat, and return how long it may be delayed.
+
+        The result is AT_ONCE, or between SHORT_WAIT_S and LONG_WAIT_S.
+        """
         sender.is_in_row = is_in_row = now_s < sender.connection.in_row_until_s
         pause_s = 0.0 if is_in_row else self._pause_s(sender, service_id, now_s)
         arrivals_s = self._arrivals_s

@@ -16,13 +16,14 @@ from registry.support.wording.redaction import HIDDEN, has_hidden
 # The time allowed for asking other replicas for a second opinion, in addition to the
 # timeout of their probes.
 OPINIONS_S = 3.0
-# The HTTP API already refuses shorter intervals. This is a second guard, because they
-# would keep the event loop busy.
+# The shortest probe interval. The HTTP API already refuses shorter intervals. This is a
+# second guard, because such intervals would keep the event loop busy.
 MIN_INTERVAL_S = 0.1
-# A lenient check runs at least this many times per TTL, to renew the lease in time.
+# A lenient check (one that heartbeats can overrule) is probed at least this many times
+# per TTL, so that it can renew the lease in time.
 LENIENT_PROBES_PER_TTL = 4
-# Credentials in a URL are stored as a Basic header. This is that header for hidden
-# credentials.
+# Credentials in a URL are stored as a Basic authorization header. This is the value of
+# that header if the credentials were replaced by the `(hidden)` placeholder.
 _HIDDEN_LOGIN = "Basic " + b64encode(f"{HIDDEN}:".encode()).decode()
 
 
@@ -41,21 +42,25 @@ class CheckSettings:
 class Plan(msgspec.Struct, frozen=True, gc=False):
     """One probed check of a registration, with every value resolved.
 
-    Invariant: the times are above 0; ``failures`` and ``successes`` are at least 1.
+    Invariant: the interval and the timeout are above 0; ``failures`` and ``successes``
+    are at least 1.
     """
 
     kind: str
     host: str
     port: int
-    # http: never empty; grpc: a service name, empty for the server as a whole.
+    # For http, the request path, which is never empty. For grpc, the service name, or
+    # empty to check the whole server.
     path: str
     interval_s: float
-    # It may be longer than the interval: then the next probe waits for this one.
+    # The timeout may exceed the interval. The next probe then waits for the running
+    # probe to end.
     timeout_s: float
     failures: int
     successes: int
     expected_status: int
-    # See ``lease_s``; 0 means a permanent registration.
+    # How long a renewal lasts (see the function ``lease_s``); 0 means a permanent
+    # registration.
     lease_s: float
     check: Check | None = None
     origin: str = ""
@@ -72,7 +77,7 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_strict(self) -> bool:
-        """True if it is probed only at its interval, with no early retries."""
+        """True if the check is probed only at its interval, with no early retries."""
         return isinstance(self.check, NamedCheck) and self.check.interval_seconds > 0
 
     @property
@@ -105,7 +110,7 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
 
 def lacks_secret(check: Check) -> bool:
-    """True if its probe would send `(hidden)` in place of a secret."""
+    """True if the check's probe would send `(hidden)` in place of a secret."""
     if not isinstance(check, NamedCheck):
         return has_hidden(check.path)
     return not check.is_reported and (
@@ -128,7 +133,7 @@ def plans_of(registration: Registration, settings: CheckSettings) -> list[Plan]:
 
 
 def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
-    """Return the first of ``plans_of``; None if no check is probed."""
+    """Return the plan of the first probed check; None if no check is probed."""
     return next(iter(plans_of(registration, settings)), None)
 
 
@@ -137,8 +142,8 @@ def lease_s(registration: Registration, settings: CheckSettings) -> float:
 
     With checks, the lease is at least as long as the slowest check needs to declare the
     instance unhealthy: all failed probes, then the second opinions of the other
-    replicas. Their opinion may be the only proof of life for an instance that the
-    leader cannot reach. A lenient check never lengthens the lease.
+    replicas. If the leader cannot reach an instance, a second opinion may be the only
+    thing that renews its lease. A lenient check never lengthens the lease.
     """
     return _lease_s(registration, _probed_checks(registration), settings)
 
@@ -193,14 +198,14 @@ def _plan(
         successes=max(1, check.successes or settings.successes),
         expected_status=check.expected_status,
         lease_s=lasts_s,
-        # The check for a ``health_endpoint`` is synthesized, and need not stay in
-        # memory.
+        # This is None for a ``health_endpoint``: its check is built on demand, and need
+        # not stay in memory.
         check=named or registration.check,
         origin=registration.origin,
     )
 
 
 def _pace_s(check: Check, settings: CheckSettings) -> tuple[float, float]:
-    """Return the interval and timeout. Only a default timeout is capped."""
+    """Return (interval, timeout). A default timeout is capped at the interval."""
     interval_s = max(MIN_INTERVAL_S, check.interval_seconds or settings.interval_s)
     return interval_s, check.timeout_seconds or min(interval_s, settings.timeout_s)

@@ -1,17 +1,18 @@
 """Lease time: a clock that runs only while the registry can accept heartbeats.
 
-- It runs while the registry is able to accept them, if it is observed at least every
-  0.25 s.
-- It skips a span in which the loop was busy, the process was stopped (SIGSTOP), or the
-  machine was asleep.
-- It stops while the registry is unable (no leader, no quorum, no commits). The time
-  that it counted before the problem was noticed becomes a debt.
-- It skips a span in which a voter is overloaded (`postponement.py`).
+- The clock runs while the registry can accept heartbeats, provided that ``observe`` is
+  called at least every 0.25 s.
+- It skips any time in which the event loop was blocked, the process was stopped
+  (SIGSTOP), or the machine was asleep.
+- It stops during an outage (no leader, no quorum, no commits). Time that it counted
+  before the outage was noticed becomes a debt: the clock later stands still for that
+  long.
+- It skips time in which a voter is overloaded (`postponement.py`).
 
-So time in which a lease could not have been renewed never counts against that lease
-(I4), whatever the reason was. Each replica has its own clock, and only differences
-between its readings are meaningful. This module reads no clock: the caller passes the
-monotonic time.
+So time in which a lease could not have been renewed never counts against that lease,
+whatever the reason was (invariant I4 in docs/internals/architecture.md). Each replica
+has its own clock, and only differences between its readings are meaningful. This module
+reads no clock: the caller passes the monotonic time.
 """
 
 from collections.abc import Callable
@@ -20,35 +21,37 @@ from math import inf
 # A gap between two observations that is longer than this does not count as lease time.
 LONGEST_SPAN_S = 0.25
 
-# The longest time that an outage can go unnoticed. A leader without a majority steps
-# down after 0.55 s, and its silence is noticed after 0.35 s. A leader with longer
-# timeouts appends an entry at that point, and the outage shows when that entry does not
-# commit.
+# The longest time that an outage can go unnoticed, and so the most time that the clock
+# may have counted by mistake. A leader without a majority steps down after 0.55 s, and
+# followers notice its silence 0.35 s later. A leader with longer timeouts appends an
+# entry instead of stepping down, and the outage shows when that entry does not commit.
 MAX_OWED_S = 1.0
 
 
 class LeaseClock:
-    """Invariant: counted time never goes back, and never outruns monotonic time.
+    """Counts the time during which the registry could accept heartbeats.
 
-    The time that ``read`` returns may be ahead of it by at most LONGEST_SPAN_S.
+    Invariant: counted time never goes back, and never outruns monotonic time. The
+    result of ``read`` may be ahead of the counted time by at most LONGEST_SPAN_S.
     """
 
     def __init__(self) -> None:
         self._value_s = 0.0
         self._observed_s: float | None = None
         self._able = False
-        # Monotonic time up to which time was counted.
+        # The monotonic time at which the clock last advanced.
         self._counted_s: float | None = None
         # Recently counted time that may still turn out to have been part of an outage.
         self._doubt_s = 0.0
-        # Time that was counted by mistake. It is paid off before time counts again.
+        # Time that was counted by mistake, before an outage was noticed. The clock
+        # stands still for this long before it advances again.
         self._debt_s = 0.0
         # When the clock's current uninterrupted run began. None while it is stopped.
         self._steady_from_s: float | None = None
-        # When ``postpone`` last skipped a span. Other replicas may have counted that
-        # span.
+        # When ``postpone`` last skipped time because of an overload. The clocks of
+        # other replicas may have counted that time.
         self.postponed_s = -inf
-        # How long a proof of life takes to get into the log; 0 unless disks are slow.
+        # How long a renewal takes to get into the log; 0 unless disks are slow.
         self.write_s = 0.0
 
     @property
@@ -57,9 +60,10 @@ class LeaseClock:
         return MAX_OWED_S + self.write_s
 
     def observe(self, now_s: float, *, able: bool, unnoticed_s: float = 0.0) -> None:
-        """Count the time since the last observation, if it counts.
+        """Advance the clock by the time since the last call, unless there is an outage.
 
-        ``unnoticed_s``: how long the current problem has already lasted.
+        ``able`` is true if the registry can accept heartbeats now. ``unnoticed_s`` is
+        how long the current outage, or a stall that may become one, has already lasted.
         """
         span_s = self._span_s(now_s)
         if not able:
@@ -72,8 +76,10 @@ class LeaseClock:
             self._value_s += span_s - paid_s
             self._counted_s = now_s
         elif not able and self._counted_s is not None:
-            # This span does not count, but the time before it may have been counted.
-            # Debts are not added up, since nothing is counted while there is one.
+            # The time since the last observation does not count. But the outage may
+            # have begun earlier, in time that was counted, and that time becomes the
+            # debt. Debts are not added up, since no time is counted while there is a
+            # debt.
             ago_s = unnoticed_s - (now_s - self._counted_s)
             self._debt_s = max(self._debt_s, min(self.max_owed_s, ago_s))
         self._able = able
@@ -81,12 +87,18 @@ class LeaseClock:
         self._observed_s = now_s
 
     def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
-        """Skip the last span if ``takes`` returns True. Call before ``observe``."""
+        """Skip the time since the last observation if ``takes(seconds)`` is true.
+
+        Call this before ``observe``.
+        """
         if self._able and (span_s := self._span_s(now_s)) and takes(span_s):
             self._observed_s = self.postponed_s = now_s
 
     def read(self, now_s: float) -> float:
-        """Return lease time, at most LONGEST_SPAN_S ahead of what will be counted."""
+        """Return the current lease time.
+
+        Up to LONGEST_SPAN_S of it may later turn out not to count.
+        """
         if not self._able:
             return self._value_s
         return self._value_s + max(0.0, self._span_s(now_s) - self._debt_s)
@@ -99,9 +111,9 @@ class LeaseClock:
         return max(0.0, now_s - begin_s)
 
     def sure(self, now_s: float) -> float:
-        """Return lease time without any span that may still turn out not to count.
+        """Return the lease time, minus recent time that may turn out to be an outage.
 
-        Every proof of life that arrived before that time is in the log.
+        Every heartbeat that arrived before the returned time is in the log.
         """
         sure_s = self._value_s - self._debt_s - self.write_s
         return sure_s + self._span_s(now_s) - self._doubt_s if self._able else sure_s

@@ -1,8 +1,9 @@
 """Tells a replica's lease clock whether heartbeats can be accepted right now.
 
-They can if all of these are true: the replica has caught up; it has just heard from the
-leader (or, if it is the leader, from a majority); it has applied its whole log, which
-shows that syncing and committing work; and it has disk space.
+Heartbeats can be accepted if all of these are true: the replica has caught up; it has
+just had a message from the leader (or, if it is the leader, from a majority); it has
+applied its whole log, which shows that syncing and committing work; and it has disk
+space.
 
 On slow disks every commit takes long, and a clock that stopped for each commit would
 never end a lease. So once slow commits are the norm, the clock keeps running during
@@ -21,13 +22,14 @@ from registry.ports import Clock, ClusterView
 
 EACH_S = 0.05
 # The leader counts as silent after this time. Its appends or keep-alives arrive every
-# 50 ms. This is three times the usual silence, plus a margin.
+# 50 ms. The value is three times USUAL_SILENCE_S, plus a margin.
 HEARD_S = 0.35
 USUAL_SILENCE_S = 0.1
 COMMITS_S = 0.25
-# Slow commits are usual if there were this many within USUAL_WITHIN_S.
+# After USUAL_COUNT slow commits within USUAL_WITHIN_S, we assume a slow disk, and such
+# commits no longer stop the lease clock.
 USUAL_COUNT, USUAL_WITHIN_S = 3, 30.0
-# A commit that takes longer is an outage, however often it happens.
+# A commit that takes longer than this always counts as an outage, even on a slow disk.
 SLOWEST_COMMIT_S = 2.5
 # A replica that is low on disk space refuses writes. In a cluster of one replica, no
 # write can then succeed.
@@ -35,7 +37,7 @@ DISK_LOW = "disk_low"
 
 
 class LeaseClockFeed:
-    """A background task of every replica."""
+    """Starts and stops the lease clock. Runs in the background on every replica."""
 
     def __init__(
         self,
@@ -85,8 +87,9 @@ class LeaseClockFeed:
         )
         if view.term != self._term:
             if self._term is not None:
-                # The former leader may have continued without a majority while this
-                # replica still heard it. Only its last commit proves a majority.
+                # The former leader may have continued without a majority while it still
+                # sent heartbeats to this replica. So assume that the outage began at
+                # its last commit, which is the last evidence of a majority.
                 able, silent_s = False, max(silent_s, now_s - self._committed_s)
             self._term, self._commit_index = view.term, view.commit_index
         elif view.commit_index > self._commit_index:
@@ -95,7 +98,7 @@ class LeaseClockFeed:
         self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
 
     def _note_commit(self, now_s: float) -> None:
-        """Update the clock's write time: a write waits for up to two commits."""
+        """Update ``LeaseClock.write_s``, given that a write waits for two commits."""
         slow, took_s = self._slow, now_s - self._moved_s
         if COMMITS_S <= took_s <= SLOWEST_COMMIT_S:
             slow.append((now_s, took_s))

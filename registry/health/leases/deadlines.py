@@ -9,15 +9,17 @@ and each lease is examined about once per TTL.
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
 
-# The heap is compacted once its outdated entries outnumber the live ones by this many.
+# The heap is compacted once its outdated entries outnumber its live entries by this
+# many.
 SPARE_ENTRIES = 1_000
 
 
 class Deadlines[T: Hashable]:
-    """Invariant: each item of ``_times`` is in the heap with that time.
+    """A heap of items by time, in which rescheduling an item is cheap.
 
-    All other heap entries are outdated, and are skipped. They never outnumber the items
-    by much.
+    Invariant: for each item and time in ``_times``, the heap has an entry. All other
+    heap entries are outdated, and are skipped. Outdated entries never outnumber the
+    items by more than about SPARE_ENTRIES.
     """
 
     __slots__ = ("_count", "_heap", "_times")

@@ -1,13 +1,15 @@
 """Ends leases on the leader when their time is over, unless they were renewed.
 
 Time is lease time (`clock.py`), counted from when this replica applied the last renewal
-(`apply_times.py`). An Expire command names the renewal that the leader saw, so a newer
-renewal in the log voids the command. If a command cannot be proposed now, the lease is
-examined again later. The only state kept here is the deadlines.
+(`apply_times.py`). An Expire command carries the log position of the last renewal that
+the leader saw, so the command has no effect if a newer renewal reaches the log first.
+If a command cannot be proposed now, the lease is examined again later. The only state
+kept here is the deadlines.
 
-Named checks and the leases of syncs time out in the same way. The leader also ends
-drains at their time limit, and makes the catalog forget ended registrations after a
-day. If many leases are about to end together, see ``MassExpiry``.
+The TTLs of named checks and the leases of syncs (processes that register pods or
+containers) time out in the same way. The leader also ends drains at their time limit,
+and makes the catalog forget ended registrations after a day. If many leases are about
+to end together, see ``MassExpiry``.
 """
 
 import asyncio
@@ -51,19 +53,21 @@ from registry.state.catalog.records import POSITION_BITS, Lease
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote
 
-# How many leases are examined without yielding. That takes two or three milliseconds.
+# The most leases to examine before yielding to the event loop. Examining this many
+# takes two or three milliseconds.
 MAX_DUE = 500
-# The maximum number of leases in one Expire, and of drains ended in one round.
+# The most leases in one Expire command, and the most drains to end at a time.
 MAX_ITEMS = 200
 LONGEST_SLEEP_S = 0.05
 RETRY_S = 0.25
-# The deadline of a proposal is short, so that what was true when the command was made
-# is still true when it is applied.
+# The timeout for proposing a command. It is short, so that the facts on which the
+# command is based still hold when it is applied.
 DEADLINE_S = 1.0
 FORGET_EACH_S = 60.0
 MAX_IN_FLIGHT = 16
 
-# How often the leader re-examines a mass expiry, and the leases of syncs.
+# The interval at which the leader checks whether a mass expiry is over, and whether the
+# lease of a sync has run out.
 CHECK_EACH_S = 1.0
 
 # A heartbeat is delayed for batching by at most WAIT_SHARE of its lease's TTL, and not
@@ -80,10 +84,10 @@ class MassExpiry:
 
     A mass expiry means that more than half of the leases that depend only on
     heartbeats, and at least five, have a third of their TTL or less left. A network
-    failure is then more likely than that many dead services, so each of these leases is
-    held for one more TTL. The hold ends when most heartbeats are back. The remaining
-    leases then get time for one more heartbeat, as heartbeats do not all return at
-    once.
+    failure is then more likely than that many dead services, so the expiry of each of
+    these leases is held back for one more TTL. This hold ends when most heartbeats are
+    back. The remaining leases then get time for one more heartbeat, as heartbeats do
+    not all return at once.
 
     An object lives for one term of this replica's leadership.
     """
@@ -101,11 +105,12 @@ class MassExpiry:
         self._observer = observer
         self._now_s = now_s
         self._lane = lane
-        # During a hold: the number of leases at risk that their services still need.
+        # While expiry is held back: the number of leases that are about to end, without
+        # those of draining instances and of services that may be empty.
         self.silent = 0
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
-        """Begin a hold if these due leases are part of a mass expiry."""
+        """Start holding back expiry if these due leases are part of a mass expiry."""
         leases = self._leases
         if leases.is_holding or not leases.is_mass_expiry():
             return False
@@ -124,7 +129,7 @@ class MassExpiry:
         return True
 
     async def run(self) -> None:
-        """End each hold once most heartbeats are back, until cancelled."""
+        """Resume expiry whenever most heartbeats are back. Runs until cancelled."""
         leases = self._leases
         while True:
             await asyncio.sleep(CHECK_EACH_S)
@@ -171,11 +176,12 @@ class LeaseExpiry(Listener):
         self._lease_clock = lease_clock
         self._apply_times = apply_times
         self._settings = settings
-        # The instances that changed since the last round. None unless this replica
-        # leads.
+        # The instances that have changed since the expiry loop last ran. None unless
+        # this replica leads.
         self._changed: dict[InstanceKey, None] | None = None
-        # Limits the commands in flight. A WorkQueue would not fit: the deadlines decide
-        # what comes next, and no more are taken while the limit is reached.
+        # Limits the commands in flight. A WorkQueue would not fit here: the deadlines
+        # decide what comes next, and due leases must stay in the deadline queue while
+        # the limit is reached.
         self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
         # Returns True if a due lease must wait for its health checks.
         self.awaits_checks: Callable[[Lease], bool] = lambda _: False
@@ -188,11 +194,12 @@ class LeaseExpiry(Listener):
             self._catalog, self._leases, self._observer, self._now_s, self._lane
         )
         self._drains: Deadlines[Key] = Deadlines()
-        # The ids in the queue, by instance. The tuples are shared with the catalog.
+        # Maps each instance to its service ids that are in the expiry queue. The tuples
+        # are shared with the catalog.
         self._ids: dict[InstanceKey, tuple[ServiceId, ...]] = {}
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader rereads all."""
+        """Do nothing: only followers load snapshots, and they keep no deadlines."""
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         if self._changed is not None:
@@ -216,7 +223,9 @@ class LeaseExpiry(Listener):
         """Return how long a heartbeat can safely be delayed. Works on any replica."""
         registration, now_s = lease.registration, self._clock.now_s()
         steady_s = self._lease_clock.steady_s(now_s)
-        if not steady_s:  # The proof may be refused.
+        # The lease clock has stopped, so the heartbeat's write may fail. Send it at
+        # once.
+        if not steady_s:
             return 0.0
         steady_s = min(steady_s, now_s - self._lease_clock.postponed_s)
         if (
@@ -224,10 +233,12 @@ class LeaseExpiry(Listener):
             and self._catalog.instances.slot_of(registration).status
             is not Status.HEALTHY
         ):
-            return 0.0  # A heartbeat overrules that check.
+            # A heartbeat overrules a failed lenient check, so it must not be delayed.
+            return 0.0
         lease_now_s, spare_s = self._lease_clock.read(now_s), inf
         wall_age_s = (self._clock.wall_ms() - lease.heartbeat_ms) / 1000
-        # Check all countdowns: after a restart, their order here may be wrong.
+        # Check all countdowns, and not only the one that seems to end first. After a
+        # restart, this replica may have their order wrong.
         for countdown in self._leases.countdowns(lease):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
@@ -285,7 +296,8 @@ class LeaseExpiry(Listener):
             slot = slot_of(key)
             ids = () if slot is None else slot.ids
             former = entered.pop(key, None)
-            # Enter the ids that are gone, too, so that the queue forgets them.
+            # Also pass on the ids that the instance no longer has, so that the queue
+            # drops them.
             if former is not None:
                 service_ids += [other for other in former if other not in ids]
             if ids:
@@ -342,7 +354,8 @@ class LeaseExpiry(Listener):
 
     async def _expire(self, service_ids: list[ServiceId]) -> None:
         leases, checks = [], []
-        # Since they fell due, some may have been renewed, ended or held back.
+        # Recheck the leases: since they fell due, some may have been renewed or ended,
+        # or a mass expiry may have begun.
         for service_id in self._leases.still_due(service_ids, self._now_s()):
             lease = self._catalog.lease(service_id)
             first = None if lease is None else self._leases.countdown(lease)
@@ -391,7 +404,7 @@ class LeaseExpiry(Listener):
         self._leases.enter(service_id, self._now_s())
 
     def _was_over(self, item: Expiry | CheckExpiry) -> bool:
-        """True if the lease or check had already expired, and is now removed."""
+        """True if the item had expired before, so that this command removes it."""
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
@@ -419,16 +432,18 @@ class LeaseExpiry(Listener):
         while True:
             await asyncio.sleep(CHECK_EACH_S)
             async for name in self._lane.paced(list(self._catalog.syncs.records)):
-                with suppress(RegistryError):  # The next round tries again.
+                # After an error, the next iteration of the outer loop tries again.
+                with suppress(RegistryError):
                     while command := self._end_of_sync(name):
                         outcome = await self._context.propose(command, DEADLINE_S)
                         ended = 0 if is_remote(name) else outcome.generation
                         self._observer.observe_evictions("lease_expired", ended)
 
     def _end_of_sync(self, name: str) -> EndSync | None:
-        """Return the command that a sync is due for, if any.
+        """Return the `EndSync` command that is due for this sync, if any.
 
-        Its copies end with its lease, and its record ends a day later.
+        The registrations that a sync has made are removed when its lease ends. The
+        sync's own record is removed a day later.
         """
         syncs = self._catalog.syncs
         if (record := syncs.records.get(name)) is None:
@@ -437,7 +452,8 @@ class LeaseExpiry(Listener):
         ttl_s = record.report.ttl_seconds
         late_s = self.since_s(record.position) - ttl_s
         if record.term and is_remote(name) and syncs.all_of(name):
-            # A link renews its copies only while it can read its source.
+            # A link to another datacenter keeps its registrations alive only while it
+            # can read that datacenter. So count the age of its data as well.
             late_s += record.report.source_age_s
         is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.all_of(name)
         kept_s = 0.0 if record.is_removed else GONE_FOR_S
@@ -454,7 +470,7 @@ class LeaseExpiry(Listener):
         return None
 
     def since_s(self, position: int) -> float:
-        """Return the lease time that has surely passed since a position."""
+        """Return the lease time that has surely passed since a log position."""
         return self._now_s() - self._apply_times.at(position >> POSITION_BITS)
 
     async def _forget_old(self) -> None:
@@ -470,7 +486,7 @@ class LeaseExpiry(Listener):
                 )
 
     async def _forget_some(self) -> bool:
-        """Return True if there may be more: one command forgets a limited number."""
+        """Forget one batch of old registrations; return True if more may remain."""
         index = self._apply_times.last_before(self._now_s() - GONE_FOR_S)
         before, oldest = (index + 1) << POSITION_BITS, self._catalog.oldest_gone()
         if not index or not oldest or oldest >= before:

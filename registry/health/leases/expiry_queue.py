@@ -5,11 +5,12 @@
 
 Only leases that depend on heartbeats alone are ever at risk or held back. The other
 leases are protected by their checks and by second opinions. The instances of a load
-test are left out, too: they would outnumber the real ones, and end together when the
-test is killed. A lease is examined only when its state could change.
+test are never at risk either: they would outnumber the real instances, and all expire
+together when the test is killed. A lease is examined only when its state could change.
 
-Named checks have countdowns, too: the TTL of a report counts as a lease that depends on
-heartbeats. For each registration, the queue holds only the countdown that ends first.
+A *countdown* is the running timeout of a lease or of a named check. The TTL of a check
+that the instance reports itself is treated like a lease that depends on heartbeats. For
+each registration, the queue holds only the countdown that ends first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,7 +23,7 @@ from registry.model import TEST_KEY, TEST_VALUE, CheckState, ServiceId
 from registry.state.catalog.records import POSITION_BITS, Lease
 from registry.state.catalog.views import Catalog
 
-# A lease is at risk if this share of its time is left, or less.
+# A lease is at risk once at most this fraction of its TTL is left.
 AT_RISK_SHARE = 1 / 3
 # A mass expiry needs at least this many leases at risk.
 LEAST_AT_RISK = 5
@@ -31,10 +32,11 @@ LEAST_AT_RISK = 5
 class Countdown(NamedTuple):
     """The running timeout of a registration's lease, or of a named check."""
 
-    # The position at which the countdown began.
+    # The log position at which the countdown began, such as that of the last renewal.
     position: int
     lasts_s: float
-    # True if it may depend on heartbeats alone, so that a mass expiry holds it back.
+    # True if heartbeats may be the only thing that renews this countdown. Only such
+    # countdowns are held back during a mass expiry.
     is_heartbeat_only: bool
     # The id of the named check; empty for the lease.
     check_id: str = ""
@@ -52,7 +54,7 @@ class ExpiryQueue:
         self._deadlines: Deadlines[ServiceId] = Deadlines()
         self._heartbeat_only: set[ServiceId] = set()
         self._at_risk: dict[ServiceId, None] = {}
-        # True during a mass expiry. Due leases then get one more TTL.
+        # True while a mass expiry is being held back. Due leases then get one more TTL.
         self.is_holding = False
 
     def __len__(self) -> int:
@@ -109,7 +111,7 @@ class ExpiryQueue:
         return lease_s(lease.registration, self._settings) or None
 
     def countdown(self, lease: Lease) -> Countdown | None:
-        """Return the countdown that ends first; None if none ever does."""
+        """Return the lease's countdown that ends first; None if none of them ends."""
         if not lease.registration.checks:
             return self._own_countdown(lease)
         return min(self.countdowns(lease), key=self._ends_s, default=None)
@@ -123,7 +125,8 @@ class ExpiryQueue:
         registration = lease.registration
         has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
-        # An instance with a lenient check may depend on heartbeats alone.
+        # Heartbeats can overrule a lenient check, so an instance with such a check may
+        # be kept alive by heartbeats alone.
         may_be_held = not lease.expired and (
             not has_check or registration.has_lenient_check
         )
@@ -151,7 +154,8 @@ class ExpiryQueue:
     def is_mass_expiry(self) -> bool:
         """True if so many leases are at risk that a network failure is likely.
 
-        That means more than half of the leases that depend only on heartbeats.
+        That takes at least LEAST_AT_RISK leases, and more than half of the leases that
+        depend only on heartbeats.
         """
         at_risk = len(self._at_risk)
         return at_risk >= LEAST_AT_RISK and 2 * at_risk > len(self._heartbeat_only)
@@ -161,9 +165,10 @@ class ExpiryQueue:
         self._examine(service_id, now_s)
 
     def extend(self, service_id: ServiceId, now_s: float) -> None:
-        """Give a held lease a third of its TTL, which is enough for one heartbeat.
+        """After a mass expiry, give an overdue lease time for one more heartbeat.
 
-        In total, a lease is held for at most one TTL.
+        That time is a third of its TTL. In total, the expiry of a lease is delayed by
+        at most one TTL.
         """
         lease = self._catalog.lease(service_id)
         countdown = None if lease is None else self.countdown(lease)

@@ -1,19 +1,20 @@
-"""Batches proofs of life, so that many of them share one log entry.
+"""Batches lease renewals, so that many of them share one log entry.
 
-A log entry costs about the same whatever it holds. So three kinds of proof are batched:
-heartbeats, check reports that change nothing, and the leader's renewals after passed
-checks. The batch is proposed when its most urgent proof is due (`batch_delay.py`), or
-just before any other command of this replica. Each caller gets its response after the
-commit.
+A log entry costs about the same whatever it holds. So three kinds of renewals are
+batched: heartbeats, check reports that change nothing, and the leader's renewals after
+passed checks. Each renewal may be delayed by a short or a long wait (see
+`batch_delay.py`). The code calls a renewal with a long wait "held". The batch is
+proposed when its most urgent renewal is due, or just before any other command of this
+replica. Each caller gets its response after the commit.
 
 A heartbeat with the short wait is proposed 20 ms after the batch's first heartbeat, or
-as soon as the batch has the expected number of ids. That number is at least eight, and
-is based on how many ids were just answered, since busy clients may send again at once.
-A client that sends heartbeats back to back does not wait at all while it is the only
-one with the short wait.
+as soon as the batch has the expected number of service ids. That number is at least
+eight. It is based on how many heartbeats were just answered, since busy clients may
+send again at once. A client that sends heartbeats back to back does not wait at all
+while it is the only client with the short wait.
 
-This does not use a WorkQueue, because each caller waits for a result, and the results
-decide how long the next batch gathers.
+This module does not use a WorkQueue, because each caller waits for a result, and the
+results decide how long the next batch collects renewals.
 """
 
 import asyncio
@@ -39,33 +40,41 @@ from registry.state.catalog.outcomes import Code
 from registry.state.catalog.records import Lease, instance_key
 from registry.state.catalog.rules import SchemaOf
 
-# A Renew needs at least this many ids to be proposed before its wait is over.
+# A batch of heartbeats may be proposed early, before its delay is over, only if it has
+# at least this many service ids.
 ENOUGH_IDS = 8
-# This share of the expected ids is enough. Waiting for all would delay the rest.
+# A batch is proposed early once it has this fraction of the expected heartbeats.
+# Waiting for the last few would delay all the others.
 ENOUGH_SHARE = 0.9
-# The ids in one command, which is applied in well under a millisecond.
+# The most service ids in one Renew command, for heartbeats and for passed checks. A
+# command of this size is applied in well under a millisecond.
 MAX_IDS, MAX_CHECKED_IDS = 128, 200
-# A batch of reports is full at either limit. A log entry has room for the report that
-# crosses the byte limit.
+# A batch of check reports is proposed at once when it reaches either limit. The last
+# report may cross the byte limit, and still fits into the log entry.
 MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
-# A long wait takes at most this share of the time until the request's deadline.
+# A renewal's long delay is capped at this fraction of the time that is left until its
+# request's deadline.
 DEADLINE_SHARE = 0.1
-# How long to wait beyond the deadline. The consensus layer normally fails the proposal
-# before that, with a more precise error.
+# How long past its deadline we wait for a proposal. The consensus layer normally fails
+# the proposal before that, with a more precise error.
 GRACE_S = 0.08
 # The maximum number of heartbeats that wait for a result. Further ones are refused as
 # overloaded.
 MAX_WAITING = 16_384
 COUNT_REPLICAS_EACH_S = 1.0
 
-# The log index, and the outcome of each id of a Renew.
+# The result of a Renew command: its log index, and the outcome for each service id.
 Renewed = tuple[int, Mapping[ServiceId, Code]]
-# The log index, and the codes of the failed reports by their position in the batch.
+# The result of a batch of check reports: its log index, and a map from the position of
+# each failed report in the batch to its error code.
 Reported = tuple[int, dict[int, Code | None]]
 
 
 class _Gathering:
-    """One batch of proofs, and the futures for its results. Callers may share an id."""
+    """One batch of renewals that is being collected, and the futures for its results.
+
+    Several callers may renew the same service id.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.ids: dict[ServiceId, None] = {}
@@ -78,12 +87,13 @@ class _Gathering:
         self.reports: list[bytes] = []
         self.report_bytes = 0
         self.reported: Shared[Reported] | None = None
-        # For the proofs with a long wait: their senders and arrival times, and their
-        # instances.
+        # For the renewals with a long delay: ``held`` has their senders and arrival
+        # times, and ``held_keys`` their instances.
         self.held: list[tuple[Sender, float]] = []
         self.held_keys: set[InstanceKey] = set()
         self.due_s = inf
-        # The latest deadline of all proofs, and the earliest deadline of the held ones.
+        # ``latest_s`` is the latest deadline of all renewals in the batch.
+        # ``earliest_s`` is the earliest deadline of the renewals with a long delay.
         self.latest_s = 0.0
         self.earliest_s = inf
 
@@ -93,9 +103,9 @@ class _Gathering:
 
 
 class HeartbeatBatcher(Listener):
-    """Collects the proofs of life of one replica.
+    """Collects this replica's heartbeats and other renewals into batches.
 
-    Invariant: a timer runs exactly while there are proofs to send.
+    Invariant: a timer runs exactly while there are renewals to send.
     """
 
     def __init__(
@@ -115,9 +125,11 @@ class HeartbeatBatcher(Listener):
         # A batch with this many ids is sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
         self._in_flight = 0
-        # True if the last heartbeat with the short wait was alone in its batch.
+        # True if the last heartbeat with the short delay (SHORT_WAIT_S) was alone in
+        # its batch.
         self._was_alone = False
-        # The number of tasks that carry held proofs and have not started yet.
+        # The number of tasks that will propose long-delayed renewals, but have not
+        # started yet.
         self._unproposed = 0
         self._timer: asyncio.Handle | None = None
         self._waiting = 0
@@ -126,13 +138,21 @@ class HeartbeatBatcher(Listener):
         context.listen(self)
 
     def is_holding(self) -> bool:
-        """True while a proof has the long wait, implying that this replica works."""
+        """True while a renewal is waiting with a long delay.
+
+        Long delays are given only while the lease clock runs, so this implies that the
+        replica could accept writes a moment ago.
+        """
         return bool(self._gathering.held)
 
     def wait_s(self, service_id: ServiceId, sender: Sender, deadline_s: float) -> float:
-        """Return how long a proof may wait. Call ``sender.answered`` afterwards."""
+        """Return how long a heartbeat or check report may be delayed.
+
+        Call ``sender.answered`` once it has been answered.
+        """
         now_s = self._now_s()
-        # Refresh only periodically, because building the view is costly.
+        # Count the voters only periodically, because building the cluster view is
+        # costly.
         if now_s >= self._count_replicas_s:
             self._count_replicas_s = now_s + COUNT_REPLICAS_EACH_S
             self._batch_delay.replicas = max(1, len(self._context.view().voters))
@@ -155,8 +175,8 @@ class HeartbeatBatcher(Listener):
         """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
 
         All heartbeats that are sent together get the same future, which cannot be
-        cancelled. It is done soon after the latest of their deadlines. It fails with a
-        subclass of NotReplicated, or with OutcomeUnknown.
+        cancelled. The future is done no later than shortly after the last of their
+        deadlines. It may fail with a subclass of NotReplicated, or with OutcomeUnknown.
         """
         if self._waiting >= MAX_WAITING:
             refused: Shared[Renewed] = Shared(loop=self._loop)
@@ -192,7 +212,10 @@ class HeartbeatBatcher(Listener):
     def report(
         self, command: ReportCheck, *, deadline_s: float, wait_s: float, sender: Sender
     ) -> tuple[asyncio.Future[Reported], int]:
-        """Batch a report that changes nothing. Return the future and its position."""
+        """Batch a check report that changes nothing but the check's TTL.
+
+        Returns the future of the batch, and the report's position in the batch.
+        """
         gathering, encoded = self._gathering, encode(command)
         if gathering.reported is None:
             gathering.reported = Shared(loop=self._loop)
@@ -217,13 +240,13 @@ class HeartbeatBatcher(Listener):
         return gathering.checked
 
     def stop_waiting(self) -> None:
-        """Stop delaying proofs, because this replica is shutting down."""
+        """Stop delaying renewals, because this replica is shutting down."""
         self._is_stopping = True
         self.flush()
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        # Another replica's write has changed the instance, so its held proof may no
-        # longer be a no-op. Send it now.
+        # Another replica's write has changed an instance with a delayed renewal. That
+        # renewal may now change the instance's status, so send it at once.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)
@@ -241,13 +264,14 @@ class HeartbeatBatcher(Listener):
             gathering.held_keys.add(instance_key(lease.registration))
         gathering.earliest_s = min(gathering.earliest_s, deadline_s)
         if self._is_reader:
-            # All read replicas send at the same moments, and so share one log entry.
+            # Align the delay to the wall clock. All read replicas then send at the same
+            # moments, and their renewals share one log entry.
             wall_s = self._context.clock.wall_ms() / 1000
             wait_s = min(wait_s, LONG_WAIT_S - wall_s % LONG_WAIT_S)
         self._send_by(now_s + wait_s)
 
     def _send_by(self, due_s: float) -> None:
-        """Propose the batch by ``due_s``, or in the next turn if that time is past."""
+        """Propose the batch by ``due_s``, or at once if that time has passed."""
         if due_s >= self._gathering.due_s:
             return
         self._gathering.due_s = due_s
@@ -260,7 +284,11 @@ class HeartbeatBatcher(Listener):
             self._timer = self._loop.call_soon(self.flush)
 
     def _expect(self, answered: int) -> None:
-        """Set the size of the next batch: the answered clients may soon send again."""
+        """Set how many heartbeats the next batch waits for.
+
+        ``answered`` is the number of clients that were just answered, and may soon send
+        again.
+        """
         gathered = len(self._gathering.ids)
         self._was_alone = answered <= 1 and not self._gathering.has_short_wait
         self._enough = max(ENOUGH_IDS, int(ENOUGH_SHARE * (answered + gathered)))
@@ -268,11 +296,11 @@ class HeartbeatBatcher(Listener):
             self._send_by(-inf)
 
     def flush(self) -> bool:
-        """Propose the current batch in the next turn of the event loop.
+        """Propose the current batch in the next iteration of the event loop.
 
-        Returns True while held proofs are still waiting for that turn. Any other
-        command must let them go first. Otherwise an old passing report could undo a
-        later failure, or apply to a new registration.
+        Returns True while long-delayed renewals are still waiting for that iteration.
+        The caller must not propose any other command before them. Otherwise an old
+        passing report could undo a later failure, or apply to a new registration.
         """
         if self._timer is not None:
             self._timer.cancel()

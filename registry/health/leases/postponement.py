@@ -1,9 +1,11 @@
 """Stops lease time while a voter or a read replica is overloaded, but not for long.
 
 An overloaded replica may be unable to accept its clients' renewals, so that time must
-not count against them (I4). But dead instances stay listed meanwhile, and one throttled
-follower or one noisy client must not hide an outage. So the stops are limited. Each
-replica decides for its own clock, from what the others report each second.
+not count against their leases (invariant I4 in docs/internals/architecture.md). But
+dead instances stay listed meanwhile, and one throttled follower or one noisy client
+must not hide an outage. So the total time of these stops is limited. Each replica
+decides for its own lease clock, from the health reports that the others send each
+second.
 """
 
 from collections import deque
@@ -16,17 +18,21 @@ MOST_S, WINDOW_S = 60.0, 600.0
 
 
 class Postponement:
-    """Invariant: ``_spent_s`` is the sum of the spans in ``_stops``."""
+    """Decides whether the lease clock skips time because a replica is overloaded.
+
+    Invariant: ``_spent_s`` is the sum of the lengths in ``_stops``.
+    """
 
     def __init__(self, own: Overload) -> None:
         self._own = own
-        # The end and the length of each span that did not count, the oldest first.
+        # (end time, length) of each period that the lease clock has skipped, the oldest
+        # first.
         self._stops: deque[tuple[float, float]] = deque()
         self._spent_s = 0.0
         self.total_s = 0.0
 
     def _is_wanted(self, view: ClusterView) -> bool:
-        """True if any replica reports that it is overloaded. Silent peers do not."""
+        """True if any replica currently reports that it is overloaded."""
         return any(
             self._own.is_present
             if one.node_id == view.node_id

@@ -1,6 +1,7 @@
 """A leader task that deletes catalog records whose retention period is over.
 
-It writes only if there is such a record, so healthy services cost nothing.
+The task writes to the log only if there is such a record, so it costs nothing while all
+services are healthy.
 """
 
 import asyncio
@@ -34,7 +35,8 @@ class RecordExpiry:
         """Delete old records periodically, until cancelled."""
         while True:
             await asyncio.sleep(EACH_S)
-            with suppress(RegistryError):  # The next round finds the same records.
+            # After an error, the next iteration tries the same records again.
+            with suppress(RegistryError):
                 await self.end_old()
 
     async def end_old(self) -> None:

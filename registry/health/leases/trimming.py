@@ -15,7 +15,8 @@ from registry.state.catalog import past
 from registry.state.catalog.commands import Trim
 from registry.state.catalog.rules import SchemaOf
 
-# Churn adds only a few megabytes between two rounds.
+# How often the memory use is checked. Even heavy churn adds only a few megabytes in
+# this time.
 EACH_S = 0.5
 
 
@@ -23,7 +24,7 @@ async def trim_past(context: ReplicaContext) -> None:
     """Keep historical records within their memory budget, until cancelled."""
     while True:
         await asyncio.sleep(EACH_S)
-        with suppress(RegistryError):  # The next round tries again.
+        with suppress(RegistryError):  # After an error, the next iteration tries again.
             while command := _next_trim(context):
                 await context.propose(command)
 
@@ -39,6 +40,7 @@ def _next_trim(context: ReplicaContext) -> Trim | None:
         return None
     kind = max(sizes, key=sizes.__getitem__)
     count = past.count_of(catalog, kind)
-    # Trim at most a tenth at a time, since another kind may then be the largest.
+    # Delete at most a tenth of these records at a time, since another kind of record
+    # may then use the most memory.
     keep = count - ceil(count * min(0.1, excess_bytes / sizes[kind]))
     return Trim(records=kind, keep=keep, at_ms=context.clock.wall_ms())

@@ -1,8 +1,9 @@
 """Chooses the host name that an HTTP check sends: its alias, or its address.
 
-Consul's agent runs beside the service, so its checks say localhost, and many servers
-accept only that name. Others accept only their address. So a probe that fails under one
-name is made again under the other, within the same timeout.
+Consul's agent runs beside the service, so check URLs that were written for Consul say
+localhost. We keep that name as the check's *alias*, since many servers accept only that
+name. Other servers accept only their address. So a probe that fails under one name is
+made again under the other, within the same timeout.
 
 The alias is tried first. But a request that is not safe to repeat tries the address
 first, because it may get no second try, and an alias must not break a check that passes
@@ -13,8 +14,9 @@ from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
 from registry.support.bounded_map import BoundedMap
 
-# If a server accepts only the second name, that name is tried first for this long.
-# Django, for example, mails its administrators about each request with a wrong Host.
+# If a server accepts only the host name that is normally tried second, that name is
+# tried first for this long. This avoids harmful requests: Django, for example, mails
+# its administrators about each request with a wrong Host.
 REMEMBERED_S = 600.0
 MAX_REMEMBERED = 10_000
 
@@ -25,21 +27,22 @@ _NOT_CONNECTED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE)
 
 
 class Aliases:
-    """Remembers the checks that have passed only under their second name."""
+    """Remembers the checks that pass only under the host name that is tried second."""
 
     def __init__(self) -> None:
-        # Until when each check tries its second name first. Oldest entry first.
+        # Maps each such check to the time until which it tries the two names in reverse
+        # order. The oldest entry comes first.
         self._until_s = BoundedMap[tuple[str, int, str], float](MAX_REMEMBERED)
 
     def in_order(self, target: ProbeTarget, now_s: float) -> tuple[str, ...]:
-        """Return the aliases to try. The empty one stands for the address."""
+        """Return the host names to try, in order. "" means the instance's address."""
         if target.check is None or not (alias := target.check.alias):
             return ("",)
         usual = (alias, "") if target.may_be_repeated else ("", alias)
         return usual[::-1] if now_s < self._until_s.get(_key(target), now_s) else usual
 
     def note_pass(self, target: ProbeTarget, alias: str, now_s: float) -> None:
-        """Note the alias that has passed after the other one had failed."""
+        """Note that the probe passed with ``alias`` after the other name had failed."""
         self._until_s.pop(_key(target), None)
         if bool(alias) != target.may_be_repeated:
             self._until_s.put(_key(target), now_s + REMEMBERED_S)
@@ -48,7 +51,11 @@ class Aliases:
 def may_try_again(
     target: ProbeTarget, first: ProbeResult, was_redirected: bool
 ) -> bool:
-    """True if the other name might pass, and the request cannot take effect twice."""
+    """True if a failed probe should be retried under the other host name.
+
+    That requires that the other name might pass, and that the request cannot take
+    effect twice.
+    """
     if first.passed or first.is_inconclusive:
         return False
     if (failure := failure_in(first.cause)) in _NOT_CONNECTED:
@@ -60,7 +67,10 @@ def may_try_again(
 
 
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
-    """Return the result that is less likely to be a mere refusal of the name."""
+    """Choose between the results under the two host names.
+
+    Prefers the result that is less likely to be a mere refusal of the host name.
+    """
     if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second
     is_only_refused = (

@@ -19,17 +19,18 @@ from registry.state.catalog.limits import MAX_BODY_LENGTH
 from registry.support.names.addresses import canonical_host
 from registry.wire.fields import remark
 
-# The longest wait for a slow body. The status alone decides the result.
+# The longest wait for a slow response body. The body is only for display: the response
+# status alone decides the result.
 MAX_WAIT_S = 0.25
-# Stop waiting at least this long before the probe's timeout, which would replace the
-# result.
+# Stop reading the body at least this long before the probe's timeout. A timeout would
+# replace the real result with "timed out".
 MARGIN_S = 0.05
 # A body with a larger share of unprintable characters is treated as binary.
 MAX_UNREADABLE_SHARE = 0.1
 
 _CHARSET = re.compile(r';\s*charset\s*=\s*"?([\w-]+)', re.IGNORECASE)
-# Any other charset is read as UTF-8. Python has codecs that a peer should not be able
-# to choose.
+# The charsets that we decode; any other charset is read as UTF-8. Python has codecs
+# that a checked server should not be able to choose.
 _CHARSETS = {
     "iso-8859-1": "cp1252",
     "latin1": "cp1252",

@@ -1,7 +1,7 @@
 """Why a probe failed, in a few words that are the same on every platform.
 
-They become part of an instance's cause (`check_failed: connect refused (3 of 3)`), so
-they are short, printable, and never contain what the target has sent.
+These texts become part of an instance's cause (`check_failed: connect refused (3 of
+3)`), so they are short, printable, and never contain what the target has sent.
 """
 
 import errno
@@ -49,7 +49,8 @@ _BY_ERRNO = {
     errno.EACCES: "not permitted to connect",
     errno.EPERM: "not permitted to connect",
 }
-# Event loops and libraries also raise these without an errno.
+# Exceptions that mean a connection reset. Event loops and libraries may raise them
+# without an errno.
 _BROKEN = (BrokenPipeError, ConnectionAbortedError, ConnectionResetError)
 _UNREACHABLE = frozenset({REFUSED, NO_ROUTE, RESET})
 # The registry's own failures, which say nothing about the target.
@@ -80,7 +81,7 @@ class ProbeFailure(Enum):
 
 
 def failure_in(output: str) -> ProbeFailure:
-    """Classify a failed probe's output, which any version may have stored."""
+    """Classify a failed probe's output, which an older version may have stored."""
     return next(one for one in ProbeFailure if re.search(one.value, output))
 
 
@@ -112,7 +113,8 @@ def after_redirect(
 ) -> ProbeResult:
     """Add the redirect's destination to a failure's cause.
 
-    Another host is not named, because a cause never quotes what the target sent.
+    If the destination is another host, its name is left out, because a cause never
+    quotes what the target sent.
     """
     place = f"{scheme} at port {port}{'' if is_same_host else ' of another host'}"
     cause = f"{REDIRECTED} {place}: {failure.cause}"

@@ -3,8 +3,9 @@
 The event loop makes the TCP connection, which is cheaper than a socket of our own. TLS
 is done here, since the event loops allocate 256 KiB for each of their TLS connections.
 
-Thousands of probes may fail each second. So errors are stored as strings: an exception
-would form a reference cycle with its frames.
+Thousands of probes may fail each second. So errors are stored as strings: a stored
+exception would form a reference cycle with its stack frames, and make work for the
+garbage collector.
 """
 
 import asyncio
@@ -20,11 +21,13 @@ from registry.health.probes import causes
 from registry.health.probes.causes import NotReached
 from registry.health.probes.tls import bad_certificate
 
-# The most that one read returns.
+# The most bytes that one ``read`` returns.
 SLICE_BYTES = 16 * 1024
-# How many pending TLS handshakes of one prober keep their state (45 kB each).
+# The most pending TLS handshakes of one prober that keep their state, which takes 45 kB
+# each. Beyond that, the oldest handshake loses its state: see ``shake_hands``.
 MAX_HANDSHAKES = 1024
-# The head start of each address of a name (RFC 8305).
+# If a host name has several addresses, the next address is tried after this time
+# without a connection (RFC 8305).
 NEXT_ADDRESS_AFTER_S = 0.25
 CLOSE_NOTIFY_S = 0.01
 
@@ -33,13 +36,14 @@ Handshakes = OrderedDict["Connection", None]
 
 
 class Connection(asyncio.Protocol):
-    """One probe at a time reads and writes. Its owner must close it."""
+    """A connection that one probe at a time uses. Its owner must close it."""
 
     transport: asyncio.Transport
     is_closed = False
     # Why the connection broke. Empty after an orderly close.
     failure = ""
-    # An idle connection closes if anything arrives.
+    # True while the connection is in the pool between probes. It is then closed if any
+    # data arrives.
     is_idle = False
     on_close: Callable[[Connection], None] | None = None
     _received = b""
@@ -68,7 +72,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_reusable(self) -> bool:
-        """True if it is open, and everything that has arrived was read."""
+        """True if the connection is open, and all data that arrived was read."""
         has_records = self._tls is not None and self._incoming.pending
         return not (self.is_closed or self._received or has_records)
 
@@ -84,9 +88,10 @@ class Connection(asyncio.Protocol):
 
         ``if_closed`` is the cause to report if the peer closes the connection.
 
-        If too many handshakes are pending, the oldest one drops its TLS state but keeps
-        waiting. So a peer that hangs still times out. If the peer does respond, the
-        probe is inconclusive.
+        If too many handshakes are pending, the oldest handshake frees its TLS state but
+        keeps waiting. If its peer hangs, that probe still times out as usual. If its
+        peer does respond, the handshake cannot continue, and that probe is
+        inconclusive.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         if len(under_way) >= MAX_HANDSHAKES:
@@ -110,7 +115,7 @@ class Connection(asyncio.Protocol):
         return None if self._tls is None else self._tls.getpeercert(True) or b""
 
     def write(self, data: bytes) -> None:
-        """Send without waiting. The next read shows a failure."""
+        """Send without waiting. If sending fails, the next ``read`` returns b''."""
         if self._tls is not None:
             self._tls.write(data)
             data = self._outgoing.read()
@@ -145,7 +150,8 @@ class Connection(asyncio.Protocol):
                 self._tls.unwrap()
             self._send(self._outgoing.read())
         if self._tls is not None and self.transport.get_write_buffer_size():
-            # Some versions of uvloop write only at the end of the loop's turn.
+            # Some versions of uvloop write only at the end of the event loop's
+            # iteration, so give close_notify time to leave.
             self._loop.call_later(CLOSE_NOTIFY_S, self.transport.abort)
         else:
             self.transport.abort()
@@ -204,7 +210,8 @@ async def connect(address: str, port: int) -> Connection:
 async def connect_to_any(addresses: Sequence[str], port: int) -> Connection:
     """Return the first connection that is made ("happy eyeballs").
 
-    The next address is tried when one has failed, or has had its head start.
+    The next address is tried when the previous attempt has failed, or after
+    NEXT_ADDRESS_AFTER_S.
     """
     left = list(addresses)
     made: list[Connection] = []
@@ -237,9 +244,9 @@ async def connect_to_any(addresses: Sequence[str], port: int) -> Connection:
 
 
 def _has_route(address: str, port: int) -> bool:
-    """True if the address is routable, so that a bind error means no free port.
+    """True if the address is routable. This sends no packet.
 
-    It sends no packet.
+    For a routable address, EADDRNOTAVAIL means that no local port is free.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as trial:

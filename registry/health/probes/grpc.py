@@ -2,13 +2,14 @@
 
 The library (the extra [grpc]) is imported with the first probe. It is given one address
 that we have already resolved, checked against the network rules, and connected to. So
-its own resolver, proxies and retries are not used, and its vague "unavailable" only
-means that the target is no gRPC server. Each probe has its own channel.
+its own resolver, proxies and retries are not used, and its vague "unavailable" can only
+mean that the target is not a gRPC server. Each probe has its own channel.
 
-With TLS, that first connection makes a handshake with the same settings and causes as
-other checks, and the library is told to trust exactly the certificate that the server
-presented. The library cannot skip verification. If a check asks for that, the issuer
-does not matter, but the certificate must still have the right name and dates.
+With TLS, our own first connection makes a handshake, with the same settings and error
+texts as other checks. The library is then told to trust exactly the certificate that
+the server presented. The library cannot skip verification. So if a check asks to skip
+it, the issuer does not matter, but the certificate must still have the right name and
+dates.
 """
 
 import asyncio
@@ -66,7 +67,8 @@ class GrpcProbe:
         authority = target.host.strip("[]") if certificate is None else name
         if ":" in authority:
             authority = f"[{authority}]"
-        # Otherwise a connection that hangs lives 20 s longer than the probe.
+        # Limit gRPC's connect timeout, which its backoff options set. Otherwise a
+        # hanging connection attempt would outlive the probe by 20 s.
         limit_ms = max(1, int(target.timeout_s * 1000))
         options = (
             *_OPTIONS,

@@ -1,21 +1,23 @@
 """http: GET a path of the instance. A 2xx passes, or the one status that is expected.
 
-The client supports no proxies, cookies or decompression. A named check chooses its
-request (`http_request.py`), and only the response status counts for it, even if the
-body breaks off. A failure may store the beginning of the body (`bodies.py`).
+The client supports no proxies, cookies or decompression. A named check chooses its own
+method, headers and body (`http_request.py`). It is judged only by the response status,
+even if the body breaks off. A failed check may store the beginning of the body
+(`bodies.py`).
 
 Connections are kept between checks (`kept_connections.py`) unless that would block the
-server (`trials.py`), and each is used a few times. If a kept connection fails before a
-response, that says little: the peer may close it at any time, and a firewall may have
-forgotten it, so that nothing comes back at all. The request is then sent on a new
-connection, and only a failure of the new connection counts:
+server (`trials.py`), and each connection is used a few times. If a kept connection
+fails before a response, that says little about the instance. The server may close an
+idle connection at any time, and a firewall may silently drop it. The request is then
+sent on a new connection, and only a failure of the new connection counts:
 
     kept --no response for half of the timeout, or broken--> new one --> its result
       |                                                         |
       +--a response after all (a slow target)--> its result <---+
 
-A request that may change something is never sent twice, so it gets a new connection. A
-check whose URL said localhost is sent to the instance under that name (`aliases.py`).
+A request that may change something must never be sent twice, so it always gets a new
+connection. A check whose URL said localhost is sent to the instance under that name
+(`aliases.py`).
 
 Programs trust requests that arrive on loopback. So a check that was registered from
 another machine sends only a GET or HEAD without a body to a loopback address.
@@ -61,8 +63,8 @@ from registry.model import FROM_ELSEWHERE
 from registry.ports import ProbeResult, ProbeTarget
 
 MAX_BODY_BYTES = 64 * 1024
-# After a redirect, the probe ends this long before its timeout, so that its cause can
-# name the redirect.
+# After a redirect, the probe gives up this long before its timeout, so that the
+# failure's cause can name the redirect.
 EARLY_S = 0.01
 
 
@@ -72,7 +74,8 @@ class _Redirect(msgspec.Struct):
 
 
 _Outcome = ProbeResult | _Redirect
-# A callback that takes over a connection after a complete response with this status.
+# A callback that takes over a connection for reuse. It is called with the status, after
+# a complete response.
 _Keep = Callable[[Connection, int], None]
 
 
@@ -103,7 +106,7 @@ class HttpProbe:
 
 
 class _Visit:
-    """The requests of one probe."""
+    """Sends the HTTP requests of one probe, including retries and redirects."""
 
     def __init__(self, tools: Tools, target: ProbeTarget, ends_s: float) -> None:
         self._tools = tools
@@ -186,8 +189,8 @@ class _Visit:
         try:
             return await self._ask_new(request, peer, may_keep, proven)
         except _NoAnswer:
-            # Retry once, except for checks with their own TLS settings, which earlier
-            # versions did not retry either.
+            # A new connection closed without a response. Retry once, except for checks
+            # with their own TLS settings, which earlier versions did not retry either.
             if not self._may_repeat or _has_own_tls(self._target):
                 raise
         return await self._ask_new(request, peer, may_keep)
@@ -195,10 +198,11 @@ class _Visit:
     async def _ask_kept(
         self, request: Request, peer: Peer, kept: Connection
     ) -> _Outcome:
-        """Send on a kept connection, then also on a new one if nothing comes back.
+        """Send on a kept connection, and also on a new one if no response arrives.
 
-        The request on the kept connection continues meanwhile. Otherwise a target that
-        is slow, but within its timeout, would have to start again and would fail.
+        The second request starts after half of the remaining time. The request on the
+        kept connection continues meanwhile. Otherwise a target that is slow, but within
+        its timeout, would have to start again and would fail.
         """
         second: asyncio.Task[_Outcome] | None = None
 
@@ -209,7 +213,8 @@ class _Visit:
 
         def end_first(task: asyncio.Task[_Outcome]) -> None:
             if not task.cancelled():
-                task.exception()  # Otherwise asyncio may log it.
+                # Retrieve the exception, or asyncio may log it as unhandled.
+                task.exception()
                 kept.close()
 
         timer = asyncio.get_running_loop().call_later(self._left_s() / 2, ask_again)
@@ -278,7 +283,8 @@ class _Visit:
                             answer.feed(await second.read())
             return answer.status == status
 
-        # A slow or failing server is spared the second request.
+        # Testing whether the connection may be kept takes a second request (see
+        # `trials`). Do not send that to a slow or failing server.
         is_fast = time.monotonic() - began_s < trials.TRIAL_S
         if is_fast and _is_expected(status, self._target.expected_status):
             self._tools.trials.begin(peer, first, ask)
@@ -290,7 +296,8 @@ class _Visit:
     ) -> Connection:
         """Connect, alternating IPv4 and IPv6 addresses.
 
-        After a failure, retry without the first address of each family.
+        If connecting or the TLS handshake fails, retry without the first address of
+        each family.
         """
         preferred = [a for a in addresses if (":" in a) == (":" in addresses[0])]
         pairs = list(

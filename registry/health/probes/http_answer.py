@@ -11,14 +11,16 @@ from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
 from registry.state.catalog.limits import MAX_BODY_LENGTH
 
-# The limit on all headers, bodies and framing received for one request.
+# The most bytes to receive for one request, including headers and chunk framing. A
+# longer response counts as broken.
 MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
 MAX_HEADERS = 128
 # The limit on one header's name and value, and on the status line's reason phrase.
 MAX_HEADER_BYTES = 8190
 MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
-# How many bytes of a body are stored. A character has up to four bytes.
+# The most bytes of a body that are stored. This is enough for MAX_BODY_LENGTH
+# characters of four bytes each.
 MAX_READ_BYTES = 4 * MAX_BODY_LENGTH
 
 # The parser refuses an empty Transfer-Encoding header, so ``feed`` renames that header.
@@ -26,7 +28,10 @@ _EMPTY_CODING = re.compile(rb"\n(?i:transfer-encoding)(?=:[ \t]*\r?\n(?![ \t]))"
 
 
 class Answer:
-    """An HTTP response being parsed. Close it, to break its cycle with the parser."""
+    """An HTTP response that is being parsed.
+
+    Call ``close`` at the end, to break the reference cycle with the parser.
+    """
 
     def __init__(self, *, is_to_head: bool, is_named: bool) -> None:
         # None until the headers of the final response are complete and valid.
@@ -73,14 +78,17 @@ class Answer:
             self.is_complete = not data and not self._has_framing()
             return
         if self.status is None:
-            # Prepend a newline, because some servers send each header line separately.
+            # The pattern needs a newline before the header. Prepend one temporarily,
+            # because some servers send each header line separately.
             data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", b"\n" + data)[1:]
         try:
             self._parser.feed_data(data)
         except HttpParserError, HttpParserUpgrade:
-            self.is_broken |= self.status != 101  # The parser stops at any 101.
+            # The parser raises at any 101 response, which is not an error here.
+            self.is_broken |= self.status != 101
         if self.status is None:
-            # The parser reports a header only when it has ended.
+            # Measure the unfinished line ourselves, since the parser reports a header
+            # only once it is complete.
             _, newline, rest = data.rpartition(b"\n")
             self._line_bytes = len(rest) + (0 if newline else self._line_bytes)
             self.is_broken |= self._line_bytes > self._max_bytes + len(
@@ -91,7 +99,8 @@ class Answer:
         del self._parser
 
     def on_status(self, reason: bytes) -> None:
-        self._keeps_alive = False  # This may begin a second, unwanted response.
+        # This may be the status line of a second, unwanted response.
+        self._keeps_alive = False
         self._reason_bytes += len(reason)
         self.is_broken |= self._reason_bytes > MAX_HEADER_BYTES
 
@@ -125,7 +134,7 @@ class Answer:
         self.is_complete |= self.status is not None and not self.is_broken
 
     def _has_framing(self) -> bool:
-        """False if the body ends with the connection."""
+        """False if only the closing of the connection marks the end of the body."""
         codings = [v for k, v in self._head if k.lower() == b"transfer-encoding"]
         last = b",".join(codings).rpartition(b",")[2].strip().lower()
         return last == b"chunked" or bool(self.header(b"content-length"))

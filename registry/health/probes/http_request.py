@@ -1,12 +1,13 @@
 """What an HTTP check sends, and what it sends next after a redirect. No I/O.
 
-A plain check follows a few redirects on its own host and port. A named check may name
-any host itself, and comes from programs that expect redirects to be followed as a
-browser does. So it also follows redirects to other hosts and ports, but does not send
-its headers or body there, because they may hold secrets.
+A plain check follows a few redirects on its own host and port. A named check can be
+aimed at any host anyway, and the programs that register such checks expect redirects to
+be followed as in a browser. So a named check also follows redirects to other hosts and
+ports, but does not send its headers or body there, because they may hold secrets.
 
-A request may call its host by an alias, such as localhost. The alias is sent as Host
-and as the server name of TLS, and a redirect to the alias stays at that host.
+A request may use an alias for its host, such as localhost. The alias is sent as the
+Host header and as the TLS server name. A redirect to the alias goes to the same host as
+the request.
 """
 
 import re
@@ -52,7 +53,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """One request of a probe."""
 
     scheme: str
-    # An IPv6 address has no brackets.
+    # A host name or an IP address. An IPv6 address has no brackets here.
     host: str
     port: int
     # Includes the query string.
@@ -61,12 +62,12 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     headers: tuple[tuple[str, str], ...] = ()
     method: str = "GET"
     body: bytes = b""
-    # The name in the certificate, if it is not the host.
+    # The name that the server's certificate must have, if it differs from the host.
     server_name: str = ""
     alias: str = ""
 
     def __repr__(self) -> str:
-        return "Request(...)"  # It may hold secrets.
+        return "Request(...)"  # Show no fields, since they may hold secrets.
 
     @property
     def place(self) -> tuple[str, str, int]:
@@ -74,7 +75,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def may_be_repeated(self) -> bool:
-        """True if it changes nothing at the target."""
+        """True if the request changes nothing, and so is safe to repeat."""
         return self.method in ("GET", "HEAD")
 
     def encoded(self, *, keeps_alive: bool) -> bytes:
@@ -110,7 +111,8 @@ def first_request(target: ProbeTarget, alias: str = "") -> Request:
     if not path.startswith("/") or "?" in path or "#" in path:
         scheme, path, query = _PARTS.findall(path)[0]
     scheme, host = scheme.lower() or "http", target.host.strip("[]")
-    # A name of digits alone may be the id of a container.
+    # Refuse odd numeric hosts such as 127.1. But allow a host of digits alone, which
+    # may be the id of a container.
     is_odd = _is_old_form_of_address(host) and not host.removesuffix(".").isdigit()
     if is_odd or scheme not in _DEFAULT_PORTS:
         raise NotSent("not a usable address")
@@ -124,7 +126,10 @@ def first_request(target: ProbeTarget, alias: str = "") -> Request:
 
 
 def _own_headers(check: NamedCheck) -> tuple[tuple[str, str], ...]:
-    """Return the check's headers to send. Of a name's spellings, the last wins."""
+    """Return the check's own headers to send.
+
+    If header names differ only in case, only those with the last spelling are sent.
+    """
     mark = (PROBE_HEADER, WRITTEN_AS + check.alias)
     own = [h for h in check.headers if h[0].lower() not in _FRAMING and h != mark]
     spellings = {name.lower(): name for name, _ in own}

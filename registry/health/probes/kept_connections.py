@@ -1,9 +1,10 @@
-"""A bounded pool of connections between HTTP checks, each used a few times.
+"""A bounded pool that keeps connections open between HTTP checks.
 
-A connection gets a *place* in the pool when it is made, and keeps the place until it
-closes. Evicting the oldest connection would close each one just before its next use.
-The only eviction is that a TLS connection displaces a plain one, since keeping it saves
-ten times as much.
+A connection gets a *place* (a slot) in the pool when it is made, and keeps the place
+until it closes. A full pool admits no new connection. It does not evict the oldest one:
+checks run in a cycle, so that would close each connection just before its next use. As
+an exception, a TLS connection displaces a plain connection, since keeping a TLS
+connection saves ten times as much work.
 """
 
 import asyncio
@@ -13,16 +14,17 @@ from dataclasses import dataclass
 
 from registry.health.probes.connection import Connection
 
-# The maximum number of requests on one connection. An old connection may still work
+# A connection is replaced after this many requests. An old connection may still work
 # although nothing listens on the port any more, or the name has moved to another
 # address. Only a new connection reveals that.
 MAX_USES = 5
-# How many connections are closed per turn of the loop. Closing a TLS connection takes
-# about 0.15 ms.
+# The most connections to close per iteration of the event loop. Closing a TLS
+# connection takes about 0.15 ms.
 CLOSED_AT_ONCE = 20
 
-# Host, port, and for TLS the context and the server name. So a connection is never
-# reused by a check with different verification settings.
+# The key under which connections are pooled: host, port, and for TLS the context and
+# the server name. With the last two, a connection is never reused by a check with
+# different verification settings.
 Peer = tuple[str, int, ssl.SSLContext | None, str]
 
 
@@ -44,8 +46,9 @@ class KeptConnections:
         self._tls: dict[Connection, None] = {}
         self._share = 1.0
         self._idle: dict[Peer, list[Connection]] = {}
-        # A peer's first connection gets fewer uses, so that peers that began together
-        # make their next handshakes in different rounds.
+        # A target's first connection gets between 1 and MAX_USES uses. Targets that
+        # were first checked together then do not all need a new handshake at the same
+        # time.
         self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))
 
     @property
@@ -55,7 +58,7 @@ class KeptConnections:
     def admit(
         self, connection: Connection, peer: Peer, *, is_first: bool = True
     ) -> bool:
-        """Give a new connection a place in the pool. Return False if it is full."""
+        """Add a new connection to the pool; return False if the pool is full."""
         is_tls = peer[2] is not None
         if connection.is_closed or (
             is_tls and len(self._tls) >= self._max_tls * self._share
@@ -83,7 +86,8 @@ class KeptConnections:
     def is_used_up(self, connection: Connection) -> bool:
         """True if a connection has no uses left, and should be replaced.
 
-        That it is still open shows that the same server still has the port.
+        Since the connection is still open, the same server still has the port. So the
+        new connection needs no new trial (see `trials`).
         """
         return not self._places[connection].left_uses
 
@@ -110,7 +114,7 @@ class KeptConnections:
             self._evict(self._tls)
 
     def keep_share(self, share: float) -> None:
-        """Evict all connections soon, and then use only this share of the pool."""
+        """Evict all connections soon, then use only ``share`` of the pool's size."""
         self._share = share
         self._free_in_steps(len(self._places))
 

@@ -22,8 +22,8 @@ class Tools:
     tls: ssl.SSLContext
     kept: KeptConnections
     trials: Trials
-    # Response bodies of failed checks are stored if they come from these networks,
-    # regardless of which address registered the check.
+    # The response body of a failed check is stored if it comes from one of these
+    # networks, even if the check was registered from another address.
     keep_body_from: tuple[Network, ...] = ()
     handshakes: Handshakes = field(default_factory=Handshakes)
 
@@ -31,8 +31,8 @@ class Tools:
 class Probe(Protocol):
     """One kind of probe. The prober enforces the timeout and handles exceptions.
 
-    It must connect only to addresses from the resolver, which has applied the network
-    rules. If the host is an address, the prober has applied them.
+    A probe must connect only to addresses that the network rules allow. The resolver
+    applies those rules to host names, and the prober applies them to literal addresses.
     """
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
@@ -44,7 +44,8 @@ class ProbeKind:
     """An entry of the table ``PROBES``."""
 
     make: Callable[[Tools], Probe]
-    # Libraries of an optional extra. They are imported with the first probe.
+    # The optional libraries that this kind of probe needs. They are imported with the
+    # first probe.
     needs: tuple[str, ...] = ()
 
     @property

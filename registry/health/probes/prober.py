@@ -29,7 +29,7 @@ from registry.ports import ProbeResult, ProbeTarget
 from registry.support.outbound import client_tls
 from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 
-# Connections kept between checks.
+# The most connections that are kept open between checks.
 MAX_KEPT = 2000
 # How long an idle connection is kept: longer than most check intervals.
 KEPT_S = 90.0
@@ -75,7 +75,7 @@ class TableProber:
         nameservers: Sequence[str] = (),
         keep_body_from: Sequence[str] = (),
     ) -> None:
-        """``max_open`` limits running probes plus kept connections.
+        """``max_open`` limits the sum of running probes and kept connections.
 
         To stay within that limit, a new probe closes kept connections.
         """
@@ -119,7 +119,7 @@ class TableProber:
             self.trials.probe_ends(port)
 
     def keep_share(self, share: float) -> None:
-        """Close all kept connections, and then use only this share of the pool."""
+        """Close all kept connections, then use only ``share`` of the pool's size."""
         self.kept.keep_share(share)
         self.trials.forget()
 
@@ -128,7 +128,7 @@ class TableProber:
         self._tools.tls = tls
 
     async def load_grpc(self) -> None:
-        """Import the library now. If that fails, each gRPC probe will say why."""
+        """Import the gRPC library now. If that fails, each gRPC probe reports why."""
         if isinstance(probe := self._probes.get("grpc"), GrpcProbe):
             with suppress(Exception):
                 await probe.load()
@@ -137,5 +137,6 @@ class TableProber:
         self.trials.close()
         self.kept.shrink(0)
         self.kept.keep_share(0)
-        await asyncio.sleep(0)  # The sockets close in the next turn of the loop.
+        # The sockets close in the next iteration of the event loop.
+        await asyncio.sleep(0)
         await self.resolver.close()

@@ -35,27 +35,28 @@ from registry.health.probes.causes import (
 # The size of the LRU cache of names. Each instance may have its own name.
 MAX_NAMES = 100_000
 MAX_OF_REDIRECTS = 1_024
-# The limit on concurrent lookups of new names, and of names that were answered last
-# time.
+# The most concurrent lookups of new names, and of names whose last lookup got an
+# answer. Further lookups are queued.
 MAX_LOOKUPS = 384
-# A separate limit for names that were not answered last time, so that a dead name
-# server cannot block the other lookups.
+# A separate limit on concurrent lookups of names whose last lookup got no answer, so
+# that a dead name server cannot block the other lookups.
 MAX_SLOW_LOOKUPS = 128
-# The limit on running and queued lookups. Further ones get the expired answer, or fail
-# at once.
+# The most lookups that may be running or queued. Beyond that, a check gets the name's
+# expired answer if there is one, and otherwise fails at once.
 MAX_WAITING = 8192
 # The maximum number of addresses used per name.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
 MAX_KEPT_S = 60.0
 NOT_FOUND_KEPT_S = 2.0
-# How long an old answer is used while the name server is silent.
+# How long after its expiry an answer is still used while the name server does not
+# respond.
 STALE_KEPT_S = 300.0
-# How long a check waits for a new answer before it uses an old one.
+# How long a check waits for a fresh DNS answer before it uses the expired answer.
 STALE_AFTER_S = 0.3
 LOOKUP_LIMIT_S = 4.5
-# The least time between two new c-ares channels, which ``expire`` can cause. Each
-# channel has a thread.
+# The least time between two replacements of the c-ares channel (its resolver instance).
+# ``expire`` can cause a replacement, and each channel starts a thread.
 RENEW_EVERY_S = 2.0
 _TRY_S = 1.0
 _TRIES = 2
@@ -76,7 +77,8 @@ class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
     addresses: tuple[str, ...]
     failure: str
     until_s: float
-    # True if c-ares caches the result, too. False if it came from the hosts file.
+    # True if the result came from DNS, so that c-ares has also cached it. False if it
+    # came from the hosts file.
     is_in_channel: bool = False
     is_of_redirect: bool = False
 
@@ -112,7 +114,8 @@ class Resolver:
         self._usable_until_s = now_s() + MAX_KEPT_S
         self._needs_new_channel = False
         self._renewed_s = -math.inf
-        # Replaced channels, in which lookups may still be running.
+        # The c-ares channels that were replaced, but in which lookups may still be
+        # running.
         self._former_channels: deque[aiodns.DNSResolver] = deque()
         self._answers: OrderedDict[str, Resolution] = OrderedDict()
         self._lookups: dict[str, asyncio.Task[Resolution]] = {}
@@ -142,7 +145,11 @@ class Resolver:
         return allowed
 
     def note_redirect(self, host: str) -> None:
-        """Add a resolved name to ``of_redirects``, here and in peer resolvers."""
+        """Record that a check was redirected to this resolved host name.
+
+        The name is added to ``of_redirects``, and passed to the other processes'
+        resolvers through ``on_answer``.
+        """
         known = self._answers.get(name := _name(host))
         if known is not None and not known.is_of_redirect:
             self._remember(name, known := replace(known, is_of_redirect=True))
@@ -168,7 +175,10 @@ class Resolver:
         return {name: answers[name] for name in map(_name, hosts) if name in answers}
 
     def learn(self, answers: Mapping[str, Resolution]) -> None:
-        """Adopt the newer answers of another resolver that has the same clock."""
+        """Adopt the newer answers of a resolver in another process.
+
+        Both resolvers must use the same clock.
+        """
         for name, answer in answers.items():
             known = self._answers.get(name)
             if known is None or (known.until_s <= answer.until_s and known != answer):
@@ -241,9 +251,9 @@ class Resolver:
 
     async def _look_up(self, name: str) -> Resolution:
         try:
-            # No deadline: the hosts file is read synchronously. After a stall of the
-            # process, a deadline would only discard the answer and send the name to the
-            # name server.
+            # No deadline is needed, since the hosts file is read synchronously. If the
+            # process stalled, a deadline would only discard a valid answer, and send
+            # the name to the name server.
             answer = await self._ask(self._hosts, name, limit_s=None)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns
@@ -265,7 +275,7 @@ class Resolver:
         return answer
 
     def _remember(self, name: str, answer: Resolution) -> None:
-        """Cache an answer. Drop the oldest if it is stale, so names do not pile up."""
+        """Cache an answer, and drop the oldest cached answer if it is unusable."""
         oldest = next(iter(self._answers.values()), None)
         if oldest is not None and self._now_s() >= oldest.until_s + STALE_KEPT_S:
             self._answers.popitem(last=False)

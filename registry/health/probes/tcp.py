@@ -32,9 +32,9 @@ class TcpProbe:
 
 
 async def reach(target: ProbeTarget, tools: Tools) -> tuple[str, bytes | None]:
-    """Return the first address that accepts a connection, and with TLS its certificate.
+    """Return the first address that accepts a connection, and its certificate.
 
-    It raises NotReached if there is none.
+    The certificate is None without TLS. Raises NotReached if no address accepts.
     """
     addresses = await tools.resolver.addresses(target.host)
     with closing(await _connect_in_turn(addresses, target)) as connection:
@@ -49,7 +49,7 @@ async def reach(target: ProbeTarget, tools: Tools) -> tuple[str, bytes | None]:
 async def _connect_in_turn(
     addresses: tuple[str, ...], target: ProbeTarget
 ) -> Connection:
-    """Try the addresses in turn. Each gets a share of the timeout, as it may hang."""
+    """Try the addresses one by one, each with an equal share of the timeout."""
     own_fault = ""
     for address in addresses[:-1]:
         try:
@@ -61,7 +61,8 @@ async def _connect_in_turn(
     try:
         return await _connect_to_listener(addresses[-1], target.port)
     except NotReached as error:
-        # The instance may listen at the address that we could not try.
+        # If we could not try an earlier address through our own fault, report that
+        # fault. The instance may listen at that address, so the probe is inconclusive.
         raise NotReached(own_fault or error.cause) from None
 
 
@@ -77,9 +78,10 @@ async def _connect_to_listener(address: str, port: int) -> Connection:
 def is_to_itself(connection: socket.socket) -> bool:
     """True if a socket has connected to itself, which means that nothing listens.
 
-    That happens if the system chooses the target's port as our own.
+    That happens if the target is on this machine, and the system chooses the target's
+    port as our source port.
     """
     try:
         return bool(connection.getsockname() == connection.getpeername())
     except OSError:
-        return False  # It was accepted, and reset since then.
+        return False  # The connection was accepted, and has been reset since then.

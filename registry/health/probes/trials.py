@@ -4,13 +4,14 @@ Some servers serve one connection at a time, so a kept connection would block th
 users. A *trial* finds that out:
 
 1. After a check has passed, its connection stays open while a second connection repeats
-   the request. The first is kept only if the second gets the same status in time.
+   the request. The first connection is kept only if the second gets the same status in
+   time.
 2. A trial runs after its check, and is aborted by any other probe of that port.
-3. When a connection has no uses left, its successor inherits the trial's result. If a
-   connection closes in any other way, the result is lost, since another server may then
-   have the port.
+3. When we replace a connection because it has no uses left, the new connection needs no
+   new trial. If a connection closes in any other way, a new trial is needed, since
+   another server may then have the port.
 4. A trial that times out while the prober is busy says nothing about the server. So the
-   peer gets a few more trials before it must wait for ``TRIAL_EACH_S``.
+   server gets a few more trials before it must wait for ``TRIAL_EACH_S``.
 """
 
 import asyncio
@@ -23,15 +24,17 @@ from dataclasses import dataclass
 from registry.health.probes.connection import Connection
 from registry.health.probes.kept_connections import KeptConnections, Peer
 
-# How long a trial may block a server.
+# The time within which the second request of a trial must succeed. It is also the
+# longest time that our kept connection may block a server.
 TRIAL_S = 0.2
 TRIAL_EACH_S = 300.0
-# The maximum number of peers that are tried within TRIAL_EACH_S.
+# The most servers that get a trial within TRIAL_EACH_S. Connections to further servers
+# are not kept.
 MAX_TRIED = 20_000
 # The prober counts as busy if it used this much CPU time during a trial.
 BUSY_S = TRIAL_S / 5
-# The maximum number of trials of one peer within TRIAL_EACH_S, if they keep timing out
-# because the prober is busy.
+# The most trials of one server within TRIAL_EACH_S. A trial is repeated only if it
+# timed out while the prober was busy.
 MAX_SPOILT = 3
 
 Port = tuple[str, int]
@@ -47,13 +50,13 @@ class _Tried:
 
 
 class Trials:
-    """The trials of one prober."""
+    """Runs one prober's tests of whether a server allows a kept connection."""
 
     def __init__(self, kept: KeptConnections, max_running: int) -> None:
         self._kept, self._max_running = kept, max_running
         self.running: dict[Port, tuple[Connection, asyncio.Task[None]]] = {}
         self._probes: dict[Port, int] = {}
-        # The peers with recent trials, earliest first.
+        # The servers that have had a trial recently, the earliest first.
         self._tried: OrderedDict[Peer, _Tried] = OrderedDict()
 
     def probe_begins(self, port: Port) -> None:
@@ -66,7 +69,7 @@ class Trials:
             self._probes[port] = others
 
     def is_due(self, peer: Peer) -> bool:
-        """True if the peer has had no recent trial, and there is room for one."""
+        """True if this server has had no recent trial, and a trial may start now."""
         tried = self._tried
         while tried and next(iter(tried.values())).until_s < time.monotonic():
             tried.popitem(last=False)
@@ -75,7 +78,7 @@ class Trials:
         return tried[peer].may_repeat if peer in tried else len(tried) < MAX_TRIED
 
     def begin(self, peer: Peer, first: Connection, ask: Ask) -> None:
-        """Keep ``first`` if ``ask`` returns True in time, or else close it."""
+        """Start a trial: keep ``first`` only if ``ask`` returns True in time."""
         if self.is_due(peer) and self._probes.get(port := peer[:2], 0) <= 1:
             new = _Tried(time.monotonic() + TRIAL_EACH_S)
             run = self._run(port, self._tried.setdefault(peer, new), first, ask)
@@ -84,7 +87,7 @@ class Trials:
             first.close()
 
     def forget(self) -> None:
-        """Allow each peer a new trial."""
+        """Forget all past trials, so that each server may be tested again."""
         self._tried.clear()
 
     def close(self) -> None:

@@ -10,18 +10,22 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 
 PAUSE_S = 0.004
-# If a pause lasts this long, the loop is busy, and the next burst is a single probe.
+# If the pause between two bursts stretches to this long, the event loop is busy, and
+# the next burst is a single probe.
 BUSY_S = 0.02
-# Bursts shrink until the loop uses less CPU time than this between two of them. With
-# longer turns, no keep-alive trial (`trials.py`) would finish in time, so an overloaded
-# worker could never keep its connections.
+# Bursts shrink until the event loop uses less CPU time than this between two bursts.
+# Otherwise the test of whether a connection may be kept (`trials.py`) would never
+# finish in time, and an overloaded worker could never keep its connections.
 COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]
 
 
 class Backlog:
-    """Starts probes in bursts, with pauses between. The scheduler bounds its size."""
+    """A queue of probes, which are started in bursts with pauses in between.
+
+    The queue has no limit of its own, since the scheduler limits the number of probes.
+    """
 
     def __init__(
         self, burst: int, cpu_s: Callable[[], float] = time.thread_time
@@ -43,7 +47,7 @@ class Backlog:
         return 0.0 if first is None else self._loop.time() - first[0]
 
     def add(self, number: int, work: int, probing: Probing) -> None:
-        """Run ``probing`` when its turn comes."""
+        """Queue ``probing``. It uses ``work`` units of its burst's size."""
         now_s = self._loop.time()
         self._waiting[number] = now_s, work, probing
         if not self._is_starting:

@@ -4,14 +4,15 @@
    ``START_CORES``.
 2. Above that, there is one worker per ``CORES_EACH`` of load. One core is left for the
    replica's event loop.
-3. The number rises only after ``RISE_S``, so a short burst starts no worker. It rises
-   from zero at once if the load is above ``URGENT_CORES``, as on a new leader. It falls
-   once fewer workers would have sufficed for ``FALL_S``, even at ``HEADROOM`` times the
-   load.
+3. The number of workers rises only after the load has been high for ``RISE_S``, so a
+   short burst starts no worker. It rises from zero at once if the load is above
+   ``URGENT_CORES``, as on a new leader. It falls once, for ``FALL_S``, fewer workers
+   could have handled even ``HEADROOM`` times the load.
 4. A fixed number in the settings replaces rules 1 and 2, as long as there are any
    probes.
-5. Memory overrides all other rules. A worker starts only if twice its size is spare. If
-   no memory is spare, workers end at once, and none starts for ``FALL_S``.
+5. Memory overrides all other rules. A worker starts only if the spare memory is twice a
+   worker's size. If no memory is spare, workers end at once, and none starts for
+   ``FALL_S``.
 """
 
 from math import ceil, inf
@@ -19,14 +20,14 @@ from typing import Literal
 
 START_CORES, URGENT_CORES, CORES_EACH, HEADROOM = 0.05, 0.3, 0.6, 2.0
 RISE_S, FALL_S = 2.0, 60.0
-# The leader's loop cannot keep more of them busy.
+# The most worker processes. The leader's event loop cannot keep more of them busy.
 MAX_WORKERS = 16
 # The memory of a worker without its connections.
 WORKER_BYTES = 32 * 2**20
 
 
 class WorkerCount:
-    """Applies the rules to samples of the load, which come at least once a second."""
+    """Computes the number of workers. Call ``wanted`` at least once a second."""
 
     def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
         self._setting = setting

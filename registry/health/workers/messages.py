@@ -15,33 +15,42 @@ _LENGTH_BYTES = 4
 
 
 class Instructions(msgspec.Struct, gc=False):
-    """Changes to a worker's standing orders. They apply in the order of the fields."""
+    """Changes to the checks that a worker repeats by itself (its standing orders).
+
+    The worker applies the fields from first to last.
+    """
 
     ends_all: bool = False
     orders: list[StandingOrder] = []
     recalled: list[int] = []
-    # The worker's share of ``Workers.room``.
+    # This worker's share of ``Workers.room``: while it runs this many probes, it starts
+    # none for a standing order.
     room: int = 0
 
 
 class Progress(msgspec.Struct, gc=False):
-    """What has become of a worker's standing orders since its last report."""
+    """What has happened since the last report to the checks that a worker repeats."""
 
     passes: list[Pass] = []
     returned: list[Returned] = []
-    # The ``ProbeTarget.work`` of the probes that have begun.
+    # The sum of ``ProbeTarget.work`` over the probes that the worker has begun by
+    # itself.
     work: int = 0
-    # How many standing-order probes are in flight, and whether another could start.
+    # How many probes of repeated checks are in flight, and whether the worker could
+    # start another.
     repeating: int = 0
     has_room: bool = True
 
 
 class Order(msgspec.Struct, gc=False):
-    """A message from the leader, sent at least once per tick. Probes are numbered."""
+    """A message from the leader to a worker, sent at least once per ``TICK_S``.
+
+    Each probe has a number, by which it is cancelled and its result is reported.
+    """
 
     probes: list[tuple[int, ProbeTarget]]
     cancelled: list[int]
-    # The last answers of the name server for the hosts of these probes.
+    # The leader's cached DNS answers for the hosts of these probes.
     names: dict[str, Resolution]
     # The worker's share of the connections that a replica may keep.
     kept_share: float
@@ -53,14 +62,14 @@ class Order(msgspec.Struct, gc=False):
 class Report(msgspec.Struct, gc=False):
     """A message from the worker. The first one signals that the worker is ready."""
 
-    # Each probe's number and result. The result is None if the probe failed, but
-    # possibly through the worker's fault.
+    # Each probe's number and result. The result is None if the probe failed in a way
+    # that may be the worker's own fault.
     results: list[tuple[int, ProbeResult | None]]
-    # The answers of the name server since the last report.
+    # The DNS answers that the worker has received since its last report.
     names: dict[str, Resolution]
-    # The processor time since the last report.
+    # The CPU time that the worker has used since its last report.
     cpu_s: float
-    # How long the oldest probe that has not begun has waited.
+    # How long the oldest queued probe has been waiting to start.
     lag_s: float
     # The send time by `time.monotonic`, which all processes share.
     sent_s: float

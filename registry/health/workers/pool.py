@@ -1,13 +1,15 @@
 """Hands the leader's probes to worker processes, as many as the load needs.
 
 1. While no worker is ready, the leader probes on its own loop.
-2. An address stays with one worker while the workers stay the same. They share the
-   replica's budget of kept connections.
-3. If a worker loses a probe, the leader repeats it, so no probe is lost twice. A
-   request that must not be repeated is inconclusive instead, and the leader makes that
-   check's next probe: a second inconclusive result would raise an alert.
-4. The leader collects the answers of the name server, and sends them with the probes.
-   So a check that moves to another process during a DNS outage keeps its old answer.
+2. All probes of an address go to the same worker, as long as the set of workers does
+   not change. The workers share the replica's budget of kept connections.
+3. If a worker loses a probe, for example by crashing, the leader repeats the probe in
+   its own process, so no probe is lost twice. A request that must not be repeated
+   counts as inconclusive instead. The leader then makes that check's next probe itself,
+   since a second inconclusive result would raise an alert.
+4. The leader collects the DNS answers of all workers, and sends them with the probes.
+   So a check that moves to another process during a DNS outage still has its host's
+   last known addresses.
 5. Workers repeat passing checks by themselves: see ``standing_orders``.
 """
 
@@ -32,27 +34,29 @@ from registry.ports import Prober, ProbeResult, ProbeTarget
 LOST = ProbeResult(False, "a worker of the registry failed", is_inconclusive=True)
 MAX_LOST = 4 * MAX_AT_ONCE
 REPEAT_BURST = 8
-# The pause before a restart doubles with each failure. It is reset after FORGET_AFTER_S
-# without a failure.
+# The pause before a failed worker is restarted doubles with each failure. It is reset
+# after FORGET_AFTER_S without a failure.
 FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
 WARN_EACH_S = 3_600.0
-# A standing order takes 1 kB in its worker. New orders are given only while this much
-# memory is spare, because the workers themselves and probes in flight matter more.
+# Checks are delegated to workers only while this much memory is spare. Each delegated
+# check takes 1 kB in its worker, and the workers themselves and probes in flight need
+# the memory more.
 SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
 # The leader's own probes cannot be timed, as their steps mix with all its other work.
 # So the load is estimated as `ProbeTarget.work` times the CPU time per unit of work.
-# FIRST_COST_S is assumed until the workers have measured MEASURED_WORK units.
+# That CPU time is assumed to be FIRST_COST_S until the workers have measured
+# MEASURED_WORK units.
 FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
-# The load is averaged over this many ticks.
+# The load is averaged over this many intervals of TICK_S.
 LOAD_TICKS = 4
 
 log = structlog.get_logger()
 
 
 class WorkerPool:
-    """The leader's ``Workers``. It has processes only while ``run`` runs."""
+    """The leader's pool of worker processes, which exist only while ``run`` runs."""
 
     def __init__(
         self,
@@ -62,7 +66,11 @@ class WorkerPool:
         program: Program,
         rule: WorkerCount,
     ) -> None:
-        """``keep_share`` and ``resolver`` belong to ``local``."""
+        """``local`` is the prober in this process, and ``resolver`` is its resolver.
+
+        ``keep_share(share)`` sets the fraction of the connection pool that ``local``
+        may use.
+        """
         self._local, self._keep_share = local, keep_share
         self._resolver, self._program = resolver, program
         self._rule, self._wanted = rule, 0
@@ -77,7 +85,8 @@ class WorkerPool:
         self._lost: set[ProbeTarget] = set()
         self._failures = 0
         self._failed_s, self._pause_s = -FORGET_AFTER_S, 0.0
-        # The work of all probes so far, and the processor time of all workers.
+        # Running totals: the ``ProbeTarget.work`` of all probes, and the CPU time of
+        # all workers.
         self._work, self._cpu_s = 0, 0.0
         # The values of ``_work`` and ``_cpu_s`` when the current cost measurement
         # began.
@@ -121,9 +130,9 @@ class WorkerPool:
         return self._ready[hash((host, port)) % len(self._ready)]
 
     async def run(self) -> None:
-        """Adjust the number of workers to the load. When cancelled, retire them."""
-        # Make the first mean cover a whole window, too, so that a short burst does not
-        # count as load.
+        """Adjust the number of workers to the load. When cancelled, stop them all."""
+        # Backdate the first sample, so that even the first average covers a whole
+        # window. Otherwise a short burst at the start would count as a high load.
         first = time.monotonic() - LOAD_TICKS * TICK_S, self._work
         samples, warn_at_s = deque([first], LOAD_TICKS), -inf
         try:
@@ -153,13 +162,13 @@ class WorkerPool:
             await asyncio.wait(tasks, timeout=REAP_WITHIN_S)
 
     def restart_with(self, program: Program) -> None:
-        """Replace all workers. They finish the probes that they have."""
+        """Replace all workers. The old workers first finish their running probes."""
         self._program = program
         for worker in self._workers:
             worker.retire()
 
     def pids(self) -> list[int]:
-        """Return the processes, including those that start or retire."""
+        """Return the workers' process ids, including those that start or stop."""
         return [worker.pid for worker in self._workers if worker.pid]
 
     def limit_memory(self, spare_bytes: float, max_kept_tls: int) -> None:
@@ -188,7 +197,8 @@ class WorkerPool:
         work, cpu_s = self._measured_from
         if self._ready and self._work - work >= MEASURED_WORK:
             cost_s = (self._cpu_s - cpu_s) / (self._work - work)
-            # Smoothed, since a worker may do its work later than it was ordered.
+            # Use a moving average, since a worker may run a probe some time after we
+            # counted its work.
             self._cost_s += (cost_s - self._cost_s) / 4
             self._measured_from = self._work, self._cpu_s
 

@@ -27,19 +27,21 @@ from registry.health.workers.messages import (
 )
 from registry.ports import ProbeResult, ProbeTarget
 
-# A worker's silence is counted in the leader's own ticks, so that a stalled leader does
-# not blame its workers.
+# A worker is killed after SILENT_TICKS without a report, or after STARTING_TICKS if it
+# is still starting. The time is counted in the leader's own ticks, so that a stalled
+# leader does not blame its workers.
 TICK_S = 0.25
 SILENT_TICKS, STARTING_TICKS = 8, 120
-# How many results are processed per turn of the loop. The hurried number applies once
+# SLICE results are processed per iteration of the event loop, or HURRIED_SLICE once the
 # results are HURRY_AFTER_S late.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
-# This many passes of standing orders cost as much to process as one result.
+# Processing this many passes of a repeated check costs as much as processing one
+# ordinary result.
 PASSES_PER_RESULT = 4
 REAP_EACH_S = 0.01
-# The workers' nice increment. If CPU is short, a worker gets a third as much as its
-# leader. A starved leader would cause an election, and the next leader would start
-# workers again.
+# The workers' nice increment. If CPU is short, a worker gets a third as much CPU as its
+# leader. The leader must have priority: if it starved, there would be an election, and
+# the next leader would start workers again.
 NICER = 5
 MAX_TRACEBACK_CHARS = 2_000
 
@@ -69,11 +71,15 @@ class Pool(Protocol):
         """Take over a probe that a worker has lost."""
 
     def count_use(self, cpu_s: float, work: int) -> None:
-        """Add a worker's processor time, and the work of its standing orders."""
+        """Add a worker's CPU time, and the work of the probes that it began itself."""
 
 
 class WorkerProcess:
-    """Invariant: each probe gets its result, is cancelled, or goes to ``recover``."""
+    """Starts one worker process, sends it probes, and reads its reports.
+
+    Invariant: each probe gets its result, is cancelled, or is passed to
+    ``Pool.recover``.
+    """
 
     def __init__(self, resolver: Resolver, pool: Pool) -> None:
         self._loop = asyncio.get_running_loop()
@@ -90,12 +96,12 @@ class WorkerProcess:
         self.is_ready = self.is_leaving = False
         self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
         self.lag_s, self.repeating, self.has_room = 0.0, 0, False
-        # Hosts whose resolved addresses the next order must include, in addition to the
-        # hosts of its probes.
+        # Hosts whose resolved addresses the next message to the worker must include, in
+        # addition to the hosts of that message's probes.
         self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
-        """Order a probe. All probes of one turn of the loop share one message."""
+        """Send a probe to the worker. One message per loop iteration carries all."""
         self._send_soon()
         answer = self._loop.create_future()
         self._unsent.append((number, target))
@@ -103,19 +109,20 @@ class WorkerProcess:
         return answer
 
     def instructions(self) -> Instructions:
-        """Return the part of the next message that is about standing orders."""
+        """Return the next message's changes to repeated checks, for editing."""
         self._send_soon()
         return self._instructions
 
     def end_orders(self) -> None:
-        """Make the worker drop its standing orders, including unsent ones."""
+        """Make the worker stop repeating all checks, including any not yet sent."""
         self._instructions = Instructions(ends_all=True)
         self._send_soon()
 
     def retire(self) -> None:
         """Take no more probes, and end after those in flight."""
         if self.is_ready:
-            # Some servers serve one connection at a time, so the idle ones must close.
+            # Close this worker's idle connections. Some servers serve one connection at
+            # a time, so an idle connection would block the worker that takes over.
             self.kept_share = 0.0
             self._send([])
         self.is_ready, self.is_leaving = False, True
@@ -282,10 +289,10 @@ def _spawn(
     This uses Popen, which calls vfork on Linux. uvloop would fork, and copy the page
     tables for the whole catalog.
 
-    The worker inherits blocked signals, because systemd sends TERM to all processes,
-    but checks must go on until the replica has handed over. The worker also gets its
-    own process group. If the replica dies, POSIX then sends SIGCONT to a stopped
-    worker, so that it can exit.
+    The worker starts with all signals blocked. systemd sends TERM to all processes of
+    the service, but checks must continue until the replica has transferred its
+    leadership. The worker also gets its own process group. If the replica dies, POSIX
+    then sends SIGCONT to a stopped worker, so that it can exit.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:

@@ -1,4 +1,7 @@
-"""Inside a worker: carries out standing orders. ``standing_orders`` has the rules."""
+"""Inside a worker process: repeats the passing checks that the leader has delegated.
+
+The module ``standing_orders`` has the rules.
+"""
 
 import asyncio
 from functools import partial
@@ -12,10 +15,11 @@ from registry.health.workers.backlog import Probing
 from registry.health.workers.messages import Instructions, Progress
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
-# If the leader sends nothing for this long, it counts as stopped. Another leader may be
-# running the checks by then.
+# If the leader sends nothing for this long, the worker stops repeating checks. The
+# leader may have stalled, and another leader may be running the checks by then.
 LEADER_SILENT_S = 2.0
-# How long a pass and a returned check may wait for a report.
+# The longest delay before the worker reports a passed probe, and before it reports that
+# it hands a check back to the leader.
 PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
 
 
@@ -26,17 +30,21 @@ class Process(Protocol):
     running: int
 
     def queue(self, work: int, probing: Probing) -> None:
-        """Run ``probing`` in turn with the other probes."""
+        """Queue ``probing`` behind the worker's other probes."""
 
     async def probe(self, target: ProbeTarget) -> ProbeResult | None:
-        """Return None if the probe failed, and that may be the worker's fault."""
+        """Probe once; return None if it failed in a way that may be our own fault."""
 
     def report_within(self, wait_s: float) -> None:
-        """Send the leader a report soon."""
+        """Send the leader a report within ``wait_s``."""
 
 
 class Repeater:
-    """Invariant: an order waits in the scheduler, is being probed, or was returned."""
+    """Probes each delegated check at its interval, while its result stays the same.
+
+    Invariant: a delegated check is in the scheduler, is being probed, or was handed
+    back to the leader.
+    """
 
     def __init__(self, process: Process, clock: Clock) -> None:
         self._loop = asyncio.get_running_loop()
@@ -95,7 +103,8 @@ class Repeater:
         self._probing.remove(number)
         order = self._orders.get(number)
         if order is None or not _is_expected(result, order):
-            # An inconclusive result is not sent, so the leader orders another probe.
+            # Hand the check back. An inconclusive result is left out, so that the
+            # leader schedules another probe.
             self._return(number, started_s, None if result.is_inconclusive else result)
             return
         took_s = result.took_s or self._clock.now_s() - started_s

@@ -19,10 +19,11 @@ from registry.ports import Clock, ProbeResult, ProbeTarget
 BURST = 64
 # How long a result waits for further results, so that the leader wakes up only once.
 GATHER_S = 0.025
-# Without results, a report tells the leader that the worker is alive.
+# The worker sends a report at least this often, even without results, so that the
+# leader knows that it is alive.
 REPORT_EACH_S = 0.5
-# The interval of a timer that detects stalls. The loop counts as stalled if it misses
-# two beats.
+# The interval of a timer that detects stalls. The event loop counts as stalled if two
+# intervals pass without the timer firing.
 BEAT_S = 0.05
 
 
@@ -46,8 +47,8 @@ class Worker:
         self._stalled_s = 0.0
         self.running = 0
         self._repeater = Repeater(self, clock)
-        # Negative numbers for the probes of standing orders, so that they cannot
-        # collide with the leader's.
+        # The probes that the worker repeats by itself get negative numbers, so that
+        # they cannot collide with the numbers of the leader's probes.
         self._own_numbers = count(-1, -1)
 
     async def run(
@@ -91,7 +92,8 @@ class Worker:
             self.report_within(GATHER_S)
 
     async def probe(self, target: ProbeTarget) -> ProbeResult | None:
-        # Import the library first, so that it does not use up the timeout.
+        # Import the gRPC library first, so that the import does not use up the probe's
+        # timeout.
         if target.kind == "grpc":
             await self._prober.load_grpc()
         if self._beating is None:
@@ -103,8 +105,9 @@ class Worker:
         finally:
             self.running -= 1
         result = replace(result, took_s=self._note_time() - began_s)
-        # A stall shortens the time that the target has to respond, even if the stall
-        # ends before the timeout.
+        # Discard a failure if this process was stalled for much of the probe. A stall
+        # shortens the time that the target has to respond, even if the stall ends
+        # before the timeout.
         has_stalled = self._stalled_s - stalled_s > target.timeout_s / 4
         is_valid = result.passed or not (has_stalled or result.is_inconclusive)
         if len(self._backlog) == 1:

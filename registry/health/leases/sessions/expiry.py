@@ -1,9 +1,10 @@
 """Ends sessions and lock-delays on the leader.
 
-Their time is lease time, so I4 holds for them. A session is never revived, renewed by a
-check, or held back in a mass expiry. A session also ends when an instance or check that
-it is tied to fails. Ending late is always safe, so a command that fails is simply
-retried.
+Their time is measured on the lease clock, so they never end early because of an outage
+(invariant I4 in docs/internals/architecture.md). Unlike a registration, a session is
+never revived, renewed by a check, or held back in a mass expiry. A session also ends
+when an instance or check that it is tied to fails. Ending late is always safe, so a
+command that fails is simply retried.
 """
 
 import asyncio
@@ -33,17 +34,18 @@ RETRY_S = 0.25
 DEADLINE_S = 1.0
 # The most sessions and lock-delays that one command ends.
 MAX_ITEMS = 200
-# A command is full once it frees this many keys. Each key takes 10 to 20 µs.
+# No more sessions are added to a command once it frees this many keys. Applying it
+# takes 10 to 20 µs per key.
 ENOUGH_KEYS = 1_000
 
 log = structlog.get_logger()
 
-# The ids of sessions, each with the last renewal that the leader saw.
+# Pairs of (session id, log position of the last renewal that the leader saw).
 LastRenewals = tuple[tuple[str, int], ...]
 
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
-    """False if a tie's registration is gone, or its instance or check has failed."""
+    """True while the registration or check that a session is tied to is healthy."""
     if tie.listed_in:
         return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)
@@ -55,7 +57,7 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
     if not tie.check_id:
         return status is Status.HEALTHY
     states = [result.state for result in results if result.check_id == tie.check_id]
-    # A service's own status report overrides its probes.
+    # If the service has reported itself healthy, that overrides its failing probes.
     return bool(states) and (
         status is Status.HEALTHY or CheckState.FAILING not in states
     )
@@ -102,12 +104,13 @@ class SessionExpiry(Listener, KeysListener):
         # The sessions that have changed and must be examined again.
         self._changed: dict[str, None] = {}
         self._deadlines: Deadlines[str] = Deadlines()
-        # The sessions that are tied to each instance, and the reverse.
+        # ``_tied`` maps an instance to the sessions that are tied to it. ``_instances``
+        # maps a session to the instances that it is tied to.
         self._tied: dict[InstanceKey, dict[str, None]] = {}
         self._instances: dict[str, list[InstanceKey]] = {}
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader rereads all."""
+        """Do nothing: only followers load snapshots, and they keep no deadlines."""
 
     keys_restored = restored
 
@@ -137,8 +140,8 @@ class SessionExpiry(Listener, KeysListener):
                 changed, self._changed = self._changed, {}
                 async for session_id in self._lane.paced(changed):
                     self._enter(session_id)
-                # Propose only one command per round, so that changes are still
-                # processed during a backlog.
+                # Propose only one command per iteration, so that changes of sessions
+                # are still processed while many sessions are due.
                 if due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
                     await self._end(due)
                     await self._lane.pause()
@@ -148,7 +151,7 @@ class SessionExpiry(Listener, KeysListener):
             self._reset(is_leading=False)
 
     def _enter(self, session_id: str, not_before_s: float = float("-inf")) -> None:
-        """Note when a session or its lock-delay ends, and which instances it needs."""
+        """Schedule the end of a session or its lock-delay, and index its instances."""
         for key in self._instances.pop(session_id, ()):
             del self._tied[key][session_id]
             if not self._tied[key]:

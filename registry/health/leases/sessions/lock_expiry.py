@@ -1,4 +1,4 @@
-"""Ends locks and their delays on the leader, by the rules of sessions."""
+"""Ends locks and their lock-delays on the leader, in the same way as sessions."""
 
 from registry.health.leases.sessions.expiry import LastRenewals, SessionExpiry
 from registry.state.keys.commands import ExpireSessions
