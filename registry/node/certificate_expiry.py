@@ -14,14 +14,15 @@ import structlog
 
 from cluster.transport.lifetimes import Lifetime
 
-# The purposes of certificates: the port that each one protects.
+# The two certificates of a replica, named by the port that each one protects.
 HTTP, RAFT = "http", "raft"
-# Short, so that the warning is gone when an operator checks after a renewal.
+# The interval between checks of the certificates. It is short, so that the warning is
+# gone when an operator looks after a renewal.
 CHECK_EVERY_S = 2.0
 SOON_S = 14 * 86_400
 # A short-lived certificate counts as expiring soon when only this share of its lifetime
-# is left. Tools renew it earlier: SPIRE at 1/2, cert-manager, certbot and step at 1/3,
-# Vault's agent at 1/12.
+# is left. The usual tools renew it earlier: SPIRE when 1/2 is left, cert-manager,
+# certbot and step at 1/3, Vault's agent at 1/12.
 SHARE_LEFT = 1 / 15
 
 _log = structlog.stdlib.get_logger("registry.node.certificate_expiry")

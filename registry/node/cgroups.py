@@ -50,7 +50,8 @@ def memory_limits_bytes(root: Path) -> Iterator[int]:
         for name in ("memory.max", "memory.limit_in_bytes"):
             with suppress(OSError, ValueError):  # Without a limit, the file says "max".
                 yield int((folder / name).read_text())
-        # cgroup v1 also reports limits of groups above the mount, as on ECS.
+        # With cgroup v1, this file also has the limits of parent groups that are not
+        # visible in our mount, as on Amazon ECS.
         with suppress(OSError, ValueError):
             words = (folder / "memory.stat").read_text().split()
             yield int(words[words.index("hierarchical_memory_limit") + 1])
@@ -67,7 +68,7 @@ def _folders(controller: str, root: Path) -> Iterator[Path]:
     """Yield the folders of this process's control group, and of those above it."""
     try:
         lines = (root / "proc/self/cgroup").read_text().splitlines()
-    except OSError:  # It is not Linux.
+    except OSError:  # This system is not Linux.
         return
     for line in lines:
         controllers, _, group = line.partition(":")[2].partition(":")
@@ -77,6 +78,7 @@ def _folders(controller: str, root: Path) -> Iterator[Path]:
             mount = root / "sys/fs/cgroup" / controller
         else:
             continue
-        # In a container, its own group may be the top of the mount.
+        # Include the mount's top folder: in a container, that folder may be the
+        # process's own group.
         own = Path(group.lstrip("/"))
         yield from (mount / folder for folder in (own, *own.parents))

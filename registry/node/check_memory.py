@@ -1,8 +1,9 @@
 """Limits health check workers and idle TLS connections to the spare memory.
 
-Both only save CPU time, so they are given up before memory counts as low. Like the
-caches, the connections may use whatever memory is spare. The same limit applies to
-probes in flight, as each can hang on a TLS connection.
+Workers and idle connections only save CPU time, so they are given up before memory
+counts as low. Like the caches, the connections may use whatever memory is spare. Probes
+in flight are limited to the same number as idle TLS connections, since each probe can
+hang while it holds a TLS connection.
 """
 
 import os
@@ -14,7 +15,7 @@ from registry.health.probes.prober import KEPT_TLS_BYTES
 from registry.health.workers.count import WORKER_BYTES
 from registry.health.workers.pool import WorkerPool
 
-# Memory is spare below this share of the limit.
+# The spare memory is this share of the memory limit, minus the memory in use.
 SPARE_BELOW_SHARE = 0.85
 
 
@@ -28,7 +29,10 @@ def private_bytes(pid: int) -> int:
 
 
 class CheckMemory:
-    """Enforces the limits. ``kept`` holds the replica's own prober's connections."""
+    """Fits workers, probes and idle TLS connections into the spare memory.
+
+    ``kept`` is the connection pool of the prober in the replica's own process.
+    """
 
     def __init__(
         self,
@@ -45,7 +49,8 @@ class CheckMemory:
         """Measure the workers, and release in steps whatever exceeds the limit."""
         sizes = [self._measure(pid) for pid in self._pool.pids()]
         self.workers_bytes = sum(sizes)
-        # A worker that is starting will still grow.
+        # Count each worker as at least WORKER_BYTES, since a worker that is starting
+        # will still grow.
         used_bytes = replica_bytes + sum(max(size, WORKER_BYTES) for size in sizes)
         spare_bytes = int(SPARE_BELOW_SHARE * limit_bytes) - used_bytes
         max_tls = max(0, spare_bytes // KEPT_TLS_BYTES)

@@ -1,9 +1,9 @@
 """The program of a health check worker, and how a replica starts it.
 
-A worker may start months after its replica, and must still reach the same results. So
-it gets the replica's settings and search path as they were at the start, and the
-certificate authorities that the replica uses. It refuses to run if its code has been
-replaced.
+A worker may start months after its replica, and its probes must still give the same
+results as the replica's. So it gets the replica's settings and module search path as
+they were at the replica's start, and the certificate authorities that the replica uses.
+It refuses to run if the installed code has been replaced since then.
 """
 
 import asyncio
@@ -29,8 +29,9 @@ from registry.support.outbound import client_tls
 from registry.support.private_apis.uvloop_repair import RepairedUvloop
 from registry.telemetry import logs
 
-# Prefixes of the variables that Python, OpenSSL, c-ares, gRPC and the C library read.
-# Other variables may hold secrets, so a worker does not inherit them.
+# A worker inherits the environment variables with these prefixes. They are the
+# variables that Python, OpenSSL, c-ares, gRPC and the C library read. Other variables
+# may hold secrets, so a worker does not inherit them.
 INHERITED = (
     "PYTHON", "LD_", "DYLD_", "MALLOC_", "LANG", "LC_", "HOME", "SSL_CERT_", "OPENSSL_",
     "RES_OPTIONS", "LOCALDOMAIN", "HOSTALIASES", "CARES_", "GRPC_", "UV_USE_IO_URING",
@@ -62,7 +63,7 @@ def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
 
 
 def program_of(setup: Setup) -> Program:
-    """Return how to start a worker. Call it on the loop."""
+    """Return how to start a worker. Call this in the running event loop."""
     has_uvloop = isinstance(asyncio.get_running_loop(), RepairedUvloop)
     loop = "uvloop" if has_uvloop else "asyncio"
     return Program(
@@ -122,13 +123,15 @@ def _code() -> dict[str, tuple[int, int]]:
 def _tls_of(setup: Setup) -> ssl.SSLContext:
     """Build the TLS context, passing the CA certificates to OpenSSL through a pipe.
 
-    OpenSSL reads a pipe like the original file. From memory, it accepts fewer formats.
+    OpenSSL reads a pipe just like the original file. If we passed the certificates as
+    bytes, it would accept fewer formats.
     """
     if not setup.health.tls_verify:
         return health_checks.tls_of(setup.health)
     source, sink = os.pipe()
     file = f"/dev/fd/{source}"
-    # Fail here: OpenSSL would silently ignore a missing SSL_CERT_FILE.
+    # Raise an error if /dev/fd is not available. OpenSSL would silently ignore an
+    # SSL_CERT_FILE that does not exist.
     Path(file).stat()
 
     def write() -> None:

@@ -1,12 +1,14 @@
 """Keeps the HTTP and xDS connections within the memory that is really left.
 
 A process hardly shrinks when connections close, but new connections reuse that memory.
-So its size alone is no reason to close connections. They are closed when the process
-*grows* beyond the ceiling, whether through connections or through the replicated state.
+So the size of the process alone is no reason to close connections. They are closed when
+the process *grows* beyond a ceiling just below its memory limit, whether through
+connections or through the replicated state.
 
-The two ports share this memory, and the port with the heaviest client sheds first: the
-other port's allowance grows by the difference between their heaviest clients. All
-amounts are in units of one HTTP connection.
+The HTTP port and the xDS port share this memory. The port whose largest client uses
+more memory closes connections first. To achieve that, the other port's allowance is
+raised by the difference between the two largest clients. All amounts are measured in
+multiples of the memory of one HTTP connection.
 """
 
 import asyncio
@@ -18,16 +20,20 @@ from registry.node.memory_keeper import resident_bytes, return_free_memory
 from registry.protocols.frontend import MemoryPool
 from registry.replication.context import ReplicaContext
 
-# Must be short: a flood of connections in this time has to fit above the ceiling.
+# The interval between memory checks. It must be short, since all connections that a
+# flood opens in this time must fit between the ceiling and the memory limit.
 LOOK_EACH_S = 0.1
 TRIM_EACH_S = 1.0
-# ``memory_budget`` evicts caches and traffic metrics before the process gets this big.
+# Connections are closed when the process grows beyond this share of its memory limit
+# (the ceiling). ``memory_budget`` evicts caches and traffic metrics before that.
 CEILING_SHARE = 0.93
-# Each port may always use this share: closing more connections would save little.
+# Each port may always use this share of the memory limit, since closing more of its
+# connections would save little.
 LEAST_SHARE = 1 / 16
-# Less growth than this is noise.
+# Connections are closed again only after the process has grown by this much. Less
+# growth is noise.
 GROWTH_BYTES = 1024**2
-# The memory used by one connection with an event stream.
+# The memory used by one connection with an event stream, without and with TLS.
 PLAIN_BYTES, TLS_BYTES = 24_000, 80_000
 # A socket's kernel memory counts towards a container's limit, but is not in the
 # process's resident size.
@@ -49,7 +55,7 @@ class ConnectionMemory:
         self._outgrown_bytes = 0
 
     def is_outgrowing(self) -> bool:
-        """True if the process is beyond its ceiling, and larger than the last time."""
+        """True if the process is above its ceiling, and grew since the last call."""
         before, self._outgrown_bytes = self._outgrown_bytes, resident_bytes() or 0
         return self._outgrown_bytes > max(self._ceiling_bytes, before)
 
@@ -63,7 +69,8 @@ class ConnectionMemory:
             await asyncio.sleep(LOOK_EACH_S)
             if has_closed and context.clock.now_s() >= trimmed_s + TRIM_EACH_S:
                 has_closed, trimmed_s = False, context.clock.now_s()
-                # Otherwise the replicated state could not use the freed memory.
+                # Return the closed connections' memory to the kernel. Otherwise the
+                # replicated state could not use it.
                 return_free_memory()
             if (size_bytes := resident_bytes()) is not None:
                 async for _ in lane.paced(self.shed(size_bytes, api, xds)):

@@ -1,9 +1,10 @@
 """Chooses a replica's event loop: uvloop, unless that would kill the process.
 
 uvloop tries io_uring, and falls back if the call fails. But a seccomp filter may kill
-the caller instead. Our systemd unit did so up to version 0.3.0, with a systemd that
-does not know io_uring, such as RHEL 8's. Only the calling thread dies there, so the
-replica would hang silently. No setting keeps uvloop from that call.
+the caller instead of failing the call. The filter in our systemd unit did so up to
+version 0.3.0, under a systemd that does not know io_uring, such as RHEL 8's. On such a
+system only the calling thread dies, so the replica would hang silently. No setting
+keeps uvloop from that call.
 """
 
 import asyncio
@@ -18,8 +19,9 @@ import structlog
 from registry.support.private_apis.uvloop_repair import RepairedUvloop
 
 TRIAL_S = 10
-# The trial program sets its own alarm, because a parent-side timeout may need a newer
-# system call in a newer Python. It also turns off core dumps, in case it is killed.
+# A child process runs this program to test whether uvloop is killed. The program sets
+# its own alarm, because a timeout in the parent may need a system call that the filter
+# also forbids. It also turns off core dumps, in case it is killed.
 _TRIAL = f"""
 import resource, signal
 signal.alarm({TRIAL_S})
@@ -32,7 +34,7 @@ log = structlog.get_logger()
 
 
 class LoopClock:
-    """The time of the running event loop, and the wall clock for people."""
+    """The running event loop's monotonic time, and the wall clock for display."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         # Returns monotonic seconds. Bound directly for speed, as every write calls it.

@@ -4,8 +4,9 @@ A full collection visits every living object. With 100,000 instances it would bl
 event loop for tens of milliseconds. ``gc.freeze`` takes all present objects out of
 later collections, and is cheap. It is called after the imports, once the catalog is
 read, and whenever the catalog is clearly larger than ever before. Reference counting
-still frees frozen objects, but a frozen cycle stays for ever. So a catalog that shrinks
-and grows again is not frozen again.
+still frees frozen objects, but a frozen reference cycle stays for ever. Each freeze can
+therefore leak some memory, so we do not freeze again when a catalog merely shrinks and
+regrows.
 
 Objects with a high turnover, such as registrations and running checks, must not rely on
 a freeze. They are structs with ``gc=False``, which the collector never visits. We
@@ -18,14 +19,15 @@ import gc
 from collections.abc import Callable
 
 GROWTH_PERCENT = 10
-# Bounds on the number of new registrations that triggers a freeze. Fewer than the first
-# do not slow a collection down; more than the second would.
+# A freeze happens when the catalog has grown by GROWTH_PERCENT, but after at least
+# LEAST_GROWTH and at most MAX_GROWTH new registrations. Fewer than LEAST_GROWTH do not
+# slow a collection down, and more than MAX_GROWTH would.
 LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
 # The collector's thresholds for its three generations. Reference counting frees nearly
-# all garbage, so a collection visits living objects: 5,000 take about 2 ms (see `bench
-# callbacks`). A growing catalog adds about 8 objects a registration, and they are
-# frozen before the second generation is collected.
+# all garbage, so a collection mostly visits living objects, and 5,000 of them take
+# about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects a
+# registration, and they are frozen before the second generation is collected.
 THRESHOLDS = (5_000, 10, 50)
 
 
@@ -40,14 +42,17 @@ def tune() -> None:
 
 
 def _freeze() -> None:
-    gc.collect(0)  # Failed health checks leave cycles, which must not be frozen.
+    # First collect the reference cycles that failed health checks leave, since frozen
+    # cycles would leak.
+    gc.collect(0)
     gc.freeze()
 
 
 class Freezer:
-    """Freezes again as the catalog grows; ``registrations`` returns its size.
+    """Calls ``gc.freeze`` again whenever the catalog has grown enough.
 
-    Keys, sessions and locks count like registrations.
+    ``registrations()`` returns the catalog's size. Keys, sessions and locks count like
+    registrations.
     """
 
     def __init__(

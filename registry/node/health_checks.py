@@ -56,10 +56,11 @@ def prober_of(
 def max_probes(soft_limit: int) -> int:
     """Return how many probes may run at once, for checks or for second opinions.
 
-    They get three quarters of the file descriptors set aside for checks. The rest is
-    for reserve probes beyond this number, port probes of copies, retries and DNS. Idle
-    connections are closed to make room for probes. Workers do not raise the limit,
-    since the leader probes by itself if they fail.
+    These probes get three quarters of the file descriptors that are set aside for
+    checks. The rest is for the fair-share reserve on top of this limit, port probes of
+    synced instances, retries and DNS. Idle connections are closed to make room for
+    probes. Worker processes do not raise the limit, since the leader must make all
+    probes itself if they fail.
     """
     return min(MAX_AT_ONCE, max(1, for_checks(soft_limit) * 3 // 4))
 

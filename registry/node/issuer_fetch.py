@@ -22,7 +22,7 @@ KEYS_PATH = "/openid/v1/jwks"
 
 
 class Published(msgspec.Struct, frozen=True):
-    """The claim `iss` of an issuer's tokens, and its keys as JWKs."""
+    """What an issuer publishes: the `iss` claim of its tokens, and its JWKs."""
 
     url: str
     keys: list[dict[str, Any]]
@@ -58,7 +58,8 @@ async def _keys(issuer: Issuer, pod: Pod | None) -> _Keys:
         content = await asyncio.to_thread(_read, issuer.keys_file)
         return _decode(content, _Keys, issuer.keys_file)
     if not issuer.keys_url and not issuer.url:
-        # Not the advertised jwks_uri: pods often cannot reach that address.
+        # Ask the API server directly, and not at the jwks_uri that it advertises: pods
+        # often cannot reach that address.
         return await _ask_api_server(pod, KEYS_PATH, _Keys)
     token, tls = await asyncio.to_thread(_credentials, issuer)
     if issuer.keys_url:

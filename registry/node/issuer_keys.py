@@ -1,8 +1,9 @@
 """Caches the public keys of the JWT issuers in use, in memory and on disk.
 
-A successful fetch replaces all keys of its source, so a withdrawn key stops working.
-After a failed fetch the former keys stay in force, however old they are. If an issuer
-gets a new source, the old source's keys stay until the new source has returned keys.
+An issuer's *source* is the URL or file that its keys come from. A successful fetch
+replaces all keys of that source, so a withdrawn key stops working. After a failed fetch
+the former keys stay in force, however old they are. If an issuer gets a new source, the
+old source's keys stay until the new source has returned keys.
 """
 
 import asyncio
@@ -27,11 +28,13 @@ from registry.support.wording.redaction import redact
 
 FILE_NAME = "issuer-keys.json"
 RENEW_EVERY_S = 300.0
-# Unknown key ids cause at most one fetch in this time.
+# A token with an unknown key id triggers a fetch of its issuer's keys, but at most once
+# in this time.
 ON_DEMAND_EVERY_S = 10.0
-# The pause after a failure doubles from the first value to the second.
+# The pause after a failed fetch doubles from FIRST_RETRY_S up to LAST_RETRY_S.
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 60.0
-# A replica without keys waits up to this long for them before it joins the cluster.
+# At startup, a replica that has no keys for an issuer waits up to this long for them
+# before it joins the cluster.
 START_WAIT_S = 10.0
 CHECK_EVERY_S = 1.0
 
@@ -82,7 +85,7 @@ class IssuerKeys:
         fetch: Callable[[Issuer], Awaitable[Published]],
         has_caught_up: Callable[[], bool] = lambda: True,
     ) -> None:
-        """``fetch`` has its own deadline, and raises ValueError."""
+        """``fetch`` must enforce its own timeout, and raise ValueError on failure."""
         self._gate = gate
         self._logins = gate.logins
         self._key_sets = gate.logins.key_sets
@@ -124,7 +127,10 @@ class IssuerKeys:
                     await self._fetched.wait()
 
     async def run(self) -> None:
-        """Fetch keys when they are due or wanted, until cancelled."""
+        """Fetch keys periodically, and when a token needs them.
+
+        Runs until cancelled.
+        """
         if self._gate.is_open:
             return
         wanted, loop = self._gate.logins.wants_keys, asyncio.get_running_loop()
@@ -141,7 +147,7 @@ class IssuerKeys:
                         await wanted.wait()
 
     def problems(self) -> dict[str, str]:
-        """Return why keys cannot be fetched, by code."""
+        """Map each problem code to the reasons why keys cannot be fetched."""
         found = defaultdict(list)
         for issuer in self._issuers:
             if failure := self._schedules[issuer].failure:

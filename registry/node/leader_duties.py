@@ -1,12 +1,15 @@
-"""Health checks and leases of one replica, wired together.
+"""Builds and connects the health checks and leases of one replica.
 
-    on every replica   apply times, lease clock, heartbeats, opinions about instances,
-                       which ports of copies are open
-    while leading      lease expiry (also ends drains), lapses, ends of sessions, health
-                       monitor, probes of silent syncs' copies, and once after an
-                       upgrade the merging of spellings of one address
+These parts run on every replica: the table of apply times, the lease clock, the
+batching of heartbeats, second opinions about instances, and the probes that learn which
+ports of synced instances are reachable.
 
-This module does not know the cluster, so the simulation uses it, too.
+These parts (the *duties*) run only on the leader: the expiry of leases, drains, old
+records, sessions and locks; the health monitor; and the probes of instances whose sync
+is silent. Once after an upgrade, the leader also merges the different spellings of one
+address.
+
+This module does not import the cluster, so the simulation can also use it.
 """
 
 import asyncio
@@ -37,15 +40,19 @@ from registry.replication.separating import Separating
 from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 
-# Port probes of new copies, and of silent syncs' copies, get 1/NEW_SHARE and
-# 1/SILENT_SHARE of the concurrency of health checks.
+# The concurrency limit of health checks is divided by NEW_SHARE for the port probes of
+# newly synced instances, and by SILENT_SHARE for the port probes of instances whose
+# sync is silent.
 NEW_SHARE, SILENT_SHARE = 24, 6
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
 
 class Duties(Listener):
-    """Builds the parts, and records when each index was applied, which they need."""
+    """Builds the health checks and the lease tasks of one replica.
+
+    It also records when each log index was applied, which the lease tasks need.
+    """
 
     def __init__(
         self,
@@ -116,7 +123,7 @@ class Duties(Listener):
         return self._lease_clock.steady_s(self._clock.now_s())
 
     def limit_memory(self, spare_probes: int) -> None:
-        """Allow ``spare_probes`` concurrent probes beyond the guaranteed minimum."""
+        """Allow ``spare_probes`` more concurrent probes than the guaranteed minimum."""
         self.monitor.limit_memory(spare_probes)
         self._opinions.limit_memory(spare_probes)
 
@@ -148,7 +155,7 @@ class Duties(Listener):
             group.create_task(self._ports.run())
 
     def problems(self) -> tuple[str, ...]:
-        """Return the reasons for `/health` to report."""
+        """Return the problem codes that `/health` should report."""
         held = () if self._silent_syncs.held is None else (EVICTIONS_HELD,)
         return (*(held or self._expiry.problems()), *self.monitor.problems())
 
@@ -164,6 +171,6 @@ class Duties(Listener):
 
 
 async def _end_sessions(expiry: SessionExpiry) -> None:
-    # As in _end_leases: let the lease clock notice the new leader.
+    # Give the lease clock time to notice the change of leader.
     await asyncio.sleep(2 * EACH_S)
     await expiry.run()

@@ -1,4 +1,4 @@
-"""Turns the settings of log shipping into a sink with its spool."""
+"""Builds the log shipper from the settings: a sink, and a disk buffer (spool)."""
 
 import importlib
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from registry.telemetry.sinks.login import LoginGuard, RefusedLogin
 from registry.telemetry.sinks.shipper import Shipper
 from registry.telemetry.sinks.sink import Destination, NotSupported, Sink
 
-# The spool's folder in the data directory.
+# The folder, in the data directory, that buffers log lines until they are sent.
 SPOOL = "unsent-logs"
 
 

@@ -1,7 +1,8 @@
 """Finds this process's memory limit, and sizes the key store and Raft log to fit.
 
 All replicas hold the same keys, so a store that outgrows their memory would crash all
-of them at once, and again at each start. ``memory_budget`` shares out what is left.
+of them at once, and again at each start. ``memory_budget`` divides the remaining memory
+among caches and traffic metrics.
 """
 
 import os
@@ -15,8 +16,9 @@ from registry.state.keys.limits import MIB
 # store. See docs/operations/sizing.md.
 OTHER_BYTES, FULL_STORE_BYTES = 256 * MIB, 2048 * MIB
 MIN_ROOM_PCT = 1
-# A replica holds its Raft log in memory. Between these limits, the log's bounds grow
-# with the memory.
+# A replica holds its Raft log in memory, so the log's size limits depend on the memory
+# limit. They are smallest at a memory limit of SHORTEST_LOG_AT_BYTES, and grow in
+# proportion up to LONGEST_LOG_AT_BYTES.
 SHORTEST_LOG_AT_BYTES, LONGEST_LOG_AT_BYTES = 256 * MIB, 2048 * MIB
 
 
@@ -38,7 +40,7 @@ def log_limits(limit_bytes: int) -> Limits:
 
 
 def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
-    """Return the machine's memory, or a lower limit of the kernel or the setting."""
+    """Return the lowest of the machine's memory, cgroup limits and the setting."""
     of_machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min(of_machine, setting_mib * MIB or of_machine, *memory_limits_bytes(root))
 
@@ -46,7 +48,7 @@ def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
 def planned_bytes(limit_bytes: int, root: Path = Path("/")) -> int:
     """Return the memory size from which caches, workers and the log are sized.
 
-    A soft limit lowers it. A soft limit never kills a replica, so it does not reduce
-    the room for keys.
+    A soft limit (``MemoryHigh``) lowers this size. A soft limit never kills a replica,
+    so it does not reduce the room for keys.
     """
     return min([limit_bytes, *memory_high_bytes(root)])

@@ -18,15 +18,18 @@ from registry.routing.canaries.verdicts.comparisons import is_running
 from registry.routing.traffic.meter import TrafficMeter
 from registry.support.bounded_map import BoundedMap
 
-# Must be short: a busy replica's growth in this time has to fit into the reserve.
+# The interval between memory checks. It must be short, since a busy replica's growth in
+# this time has to fit into the memory that the budget leaves free.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
 # While a snapshot is loaded next to the old state, the process may grow to this share
-# of the limit. It may stay that large, so this is below ``quota_guard.RELIEVED_SHARE``.
+# of its memory limit. The process may stay that large afterwards, so this value must be
+# below ``quota_guard.RELIEVED_SHARE``.
 BOTH_STATES_SHARE = 0.8
 
-# glibc keeps freed memory, and Python cannot use that for its small objects. This
-# function returns it to the kernel. Other C libraries do so by themselves.
+# glibc keeps freed memory, and Python cannot use that for its small objects.
+# ``malloc_trim`` returns that memory to the kernel. Other C libraries do so by
+# themselves.
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 log = structlog.get_logger()
@@ -72,7 +75,7 @@ class MemoryKeeper:
         checks: CheckMemory | None = None,
         guard: QuotaGuard | None = None,
     ) -> None:
-        """``figures`` are the evictable tables of metrics besides ``traffic``."""
+        """``figures`` are the other tables of traffic metrics that may be evicted."""
         self._catalog = context.catalog
         self._quotas = context.quotas
         self._clock = context.clock
@@ -82,7 +85,7 @@ class MemoryKeeper:
         self._measure = measure
         self._checks = checks
         self._guard = guard
-        # This guess holds until a measurement succeeds.
+        # The resident size is assumed to be half the limit until it has been measured.
         self._resident_bytes = limit_bytes // 2
         self._trimmed_s = -inf
         self.budget = MemoryBudget(limit_bytes, (traffic, *figures), self._worth_of)
@@ -166,7 +169,7 @@ class MemoryKeeper:
         }
 
     def families(self) -> dict[str, dict[str, int]]:
-        """Return the metrics by kind."""
+        """Return the metrics that have a label for the kind of memory."""
         budget = self.budget
         held = {"caches": budget.caches_bytes, "figures": budget.figures_bytes}
         return {

@@ -1,11 +1,13 @@
 """The life cycle of one replica: ``serve``, ``run`` and ``RegistryNode``.
 
-Start: HTTP listens first, so that probes are answered while the disk is read. Then the
-replica recovers and joins the cluster. Stop: the replica reports that it is not ready,
-and hands leadership over while it still answers. Each response announces that its
-connection closes, so that clients go elsewhere. When they have, or after some seconds,
-the replica accepts no new connections, finishes the requests in progress, and closes
-the log. A second signal ends the waiting for clients.
+Start: the HTTP port opens first, so that liveness and readiness probes are answered
+while the disk is read. Then the replica recovers its state and joins the cluster.
+
+Stop: the replica reports that it is not ready, and transfers its leadership while it
+still answers requests. Each response announces that its connection closes, so that
+clients move to other replicas. Once they have moved, or after some seconds, the replica
+stops accepting connections, finishes the requests in progress, and closes the log. A
+second signal ends the wait for clients.
 """
 
 import asyncio
@@ -102,7 +104,8 @@ EXIT_START_REFUSED = 1
 START_OVER = -1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
-# The most partly reachable instances that the vitals list.
+# The replica's status (``Vitals``) lists at most this many instances that only some
+# replicas can reach.
 MAX_PARTLY_REACHABLE = 10
 
 log = structlog.get_logger()
@@ -112,8 +115,8 @@ def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
     """Run one replica in this process until a signal; return the exit code.
 
     ``load`` reads the settings again, and raises ConfigMistakes. The caller must end
-    the process: the loop is not closed, as that waits for threads, and one of them may
-    read a file on a volume that hangs.
+    the process afterwards. The event loop is not closed here, since closing it waits
+    for its threads, and a thread may be reading a file on a volume that hangs.
     """
     loop = new_event_loop()
     asyncio.set_event_loop(loop)
@@ -123,9 +126,9 @@ def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
 async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
     """Start one replica, run it until a signal to stop, and return the exit code.
 
-    It also stops after its removal from the cluster, with the exit code of a failure: a
-    supervisor starts it again, and it joins if it was added again. A read replica whose
-    cluster was restored returns START_OVER.
+    The replica also stops after it was removed from the cluster. It then returns the
+    exit code of a failure, so that a supervisor restarts it, and it can rejoin if it
+    was added again. A read replica whose cluster was restored returns START_OVER.
     """
     signals.listen()
     shipper = log_shipping.begin(config)
@@ -197,7 +200,8 @@ async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None
         return None
     except Exception:
         log.critical("Cannot start", exc_info=True)
-        # The threads of the parts that were built would keep the process alive.
+        # Exit by force, since the threads of the parts that were already built would
+        # keep the process alive.
         end_process("an unexpected error at the start")
     config = with_http_port(config, node.api.port)
     log.info(
@@ -213,12 +217,12 @@ async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None
 
 
 class RegistryNode:
-    """One replica: the log, the catalog, health checks, routing and HTTP, wired."""
+    """Builds one replica from its parts: log, catalog, checks, routing and HTTP."""
 
     def __init__(self, config: Config, shipper: Shipper | None = None) -> None:
         """Build all parts, and lock the data directory. Raises StartRefused.
 
-        ``shipper`` may write to the data directory as soon as that is locked.
+        ``shipper`` may write to the data directory as soon as the directory is locked.
         """
         self._config = config
         self._shipper = shipper
@@ -307,7 +311,8 @@ class RegistryNode:
             steady_s=self.duties.steady_s,
         )
         self.duties.monitor.on_passed = self.routing.outliers.passed
-        # If logs are shipped, an event counts as logged only once it is on disk.
+        # If logs are shipped, a catalog event counts as logged only once it is in the
+        # shipper's buffer on disk.
         make_safe = None if shipper is None else shipper.make_safe
         events = CatalogEventLogger(
             shared, machine, make_safe, logs_registrations=logs.is_written("info")
@@ -358,13 +363,13 @@ class RegistryNode:
     async def start(self) -> None:
         """Listen, recover from the disk, and join the cluster.
 
-        Raises StartRefused, and leaves nothing open then.
+        Raises StartRefused, after closing everything that it has opened.
         """
         try:
             await self._listen()
             self._background = asyncio.create_task(self._run_background_tasks())
-            # Without the issuers' keys, a ready replica would refuse the tokens of
-            # pods.
+            # Wait for the public keys of the JWT issuers. Without them, the replica
+            # would report ready but refuse the tokens of pods.
             await self._issuer_keys.wait_for_first()
             await self.replication.replica.start()
         except BaseException:
@@ -386,7 +391,7 @@ class RegistryNode:
         ):
             drain_s = 0.0
         self.consensus.forget_view()
-        self.api.begin_stop()  # /ready returns 503 from this turn of the event loop on.
+        self.api.begin_stop()  # From now on, /ready returns 503.
         self.duties.heartbeats.stop_waiting()
         await self.replication.replica.hand_over()
         await self.api.answer_last_requests(drain_s, hurry)

@@ -1,12 +1,12 @@
 """Lowers the quota of the replicated state while the process has no room to grow.
 
-Python keeps the memory of removed small objects for new small ones. So if many small
-values are removed and large ones follow, the process needs more memory than
-``quotas.memory_model`` predicts.
+Python reuses the memory of freed small objects only for other small objects. So if many
+small values are removed and large values are then stored, the process needs more memory
+than ``quotas.memory_model`` predicts.
 
 Every replica must also store the writes that the others accept. So all replicas lower
 their quotas while any member reports ``SHORT``. For the same reason, a read replica
-with more memory than its feeder accepts only as much as the feeder would.
+that has more memory than the member that feeds it uses that member's smaller quota.
 """
 
 from collections.abc import Callable
@@ -18,12 +18,13 @@ from registry.limits.quotas.memory_model import MIB, quota_bytes, state_bytes
 from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
-# Memory counts as short above the first share of the limit, until it falls below the
-# second. Caches, traffic metrics and connections do not count, as they can be dropped.
+# Memory counts as short once its use exceeds SHORT_SHARE of the limit, and until it
+# falls below RELIEVED_SHARE. Caches, traffic metrics and connections do not count, as
+# they can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# Memory use must stay low for this long before the quota is restored, as it swings with
-# the connections. Each short relief would let a leak grow, and hide the leak from
-# `registry doctor`.
+# Memory use must stay low for this long before the quota is restored, since it
+# fluctuates with the number of connections. If the quota were restored at each brief
+# dip, a client that leaks data could keep writing, and `registry doctor` would miss it.
 RELIEVED_FOR_S = 30.0
 # The quota is never lowered below this share of the usual quota, nor below this size,
 # so that small clients can still write.
@@ -35,9 +36,9 @@ log = structlog.get_logger()
 
 
 class QuotaGuard:
-    """Adjusts the quota.
+    """Lowers the quota of the replicated state while memory is short.
 
-    ``limit_bytes`` is the limit at which the replica is killed.
+    ``limit_bytes`` is the memory limit at which the replica is killed.
     """
 
     def __init__(

@@ -1,7 +1,8 @@
 """SIGHUP: reads changed files again at once, and logs the result.
 
 The files of tokens, certificates and keys are watched anyway, but an operator who sends
-SIGHUP wants to know now if they are in force. Settings and a few files need a restart.
+SIGHUP wants to know at once whether the changed files are in use. Settings and a few
+files need a restart.
 """
 
 import asyncio
@@ -30,7 +31,8 @@ READ_AGAIN = (
 )
 # The SAP HANA login files are in neither list: they are read for each batch of logs.
 READ_ONCE = ("hana.tls_ca_file",)
-# A reload that takes longer is logged as stuck. Ten thousand tokens take seconds.
+# A reload that takes longer than this is logged as stuck. The limit is generous, since
+# reading ten thousand tokens takes seconds.
 SLOW_S = 15.0
 NOT_SEEN = "changed variables, such as those in systemd's EnvironmentFile"
 
@@ -50,8 +52,9 @@ class Reload:
     ) -> None:
         """``load`` reads the settings as a start would, and raises ConfigMistakes.
 
-        ``read_now`` reads changed files, in any thread. ``problems`` says by code what
-        is wrong with files; it runs on the event loop, so it may read the loop's state.
+        ``read_now`` reads changed files, in any thread. ``problems`` maps each problem
+        code to what is wrong with a file. It is called on the event loop, so it may
+        read state that is not thread-safe.
         """
         self._config = config
         self._load = load
@@ -77,13 +80,14 @@ class Reload:
         """Read changed files, and log the result."""
         await asyncio.to_thread(self._read_now)
         problems = dict(self._problems())
-        # New Raft files are still being tried with the other replicas, which is logged
-        # separately.
+        # A new Raft key or certificate may still be under test with the other replicas.
+        # That is not a problem, and its outcome is logged separately.
         unchecked = problems.pop(RAFT_FILES_UNCHECKED, "")
         now = await asyncio.to_thread(self._look, READ_AGAIN)
         changed = [str(file) for file in now if now[file] != self._marks[file]]
         self._marks |= now
-        # An unusable file was already logged as an error when it was read.
+        # A warning is enough, since an unusable file was already logged as an error
+        # when it was read.
         write = _log.warning if problems else _log.info
         write(
             "Files checked after SIGHUP",

@@ -51,7 +51,8 @@ from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
 from registry.version import VERSION
 
-# sysexits(3) EX_SOFTWARE: the supervisor restarts us, and recovery checks the disk.
+# The exit code after a fatal error: EX_SOFTWARE of sysexits(3). The supervisor then
+# restarts us, and recovery checks the disk.
 EXIT_FATAL = 70
 FLUSH_S = 1.0
 REJECTED_EVERY_S = 10.0
@@ -108,7 +109,7 @@ class Rejections:
         self._suppressed: dict[str, int] = {}
 
     def __call__(self, reason: str, remote: str) -> None:
-        """Log a rejection, or count it towards the next line."""
+        """Log a rejection, or only count it if its reason was logged recently."""
         label = reason.partition(":")[0]
         now_s = time.monotonic()
         if now_s < self._next_s.get(label, 0.0):
@@ -209,7 +210,7 @@ class Replication:
     def file_problems(self) -> dict[str, str]:
         """Return what is wrong with our Raft key or certificate, by code."""
         links = self.links
-        # `certificate_expiry` reports a certificate that has expired.
+        # Leave out an expired certificate, which `certificate_expiry` reports.
         flaw = "" if EXPIRED in links.flaw else links.flaw
         found = {
             RAFT_FILES_INVALID: links.files_error,
@@ -266,11 +267,13 @@ def _locked(directory: Path, *, is_needed: bool) -> DirectoryLock:
 
 
 def _make_parents(directory: Path) -> None:
-    """Make the parent folders, if they are in the user's home (the default is).
+    """Create the data directory's parents if it is in the user's home directory.
 
-    Elsewhere a missing folder can mean that a volume is not mounted.
+    The default data directory is there. Elsewhere, a missing parent can mean that a
+    volume is not mounted.
     """
-    with suppress(OSError):  # prepare_directory has a better message.
+    # Ignore errors: ``prepare_directory`` then fails with a better message.
+    with suppress(OSError):
         if _is_at_home(directory):
             directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
 
@@ -339,7 +342,8 @@ def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
     if key_file is not None:
         prefix = READ_PREFIX if cluster.read_replica else PREFIX
         return SharedKeys(read_key_file(key_file, prefix), key_file)
-    return NoSecurity()  # On loopback only: registry.config.rules checks that.
+    # This is allowed only on loopback, which registry.config.rules enforces.
+    return NoSecurity()
 
 
 def report(event: str, fields: dict[str, object]) -> None:
@@ -351,7 +355,7 @@ def report(event: str, fields: dict[str, object]) -> None:
 
 
 def end_process(message: str) -> NoReturn:
-    """End at once without cleaning up: going on could lose acknowledged writes."""
+    """Exit at once without cleanup, as continuing could lose acknowledged writes."""
     log.critical("Replica must end", reason=message)
     logs.flush(FLUSH_S)
     os._exit(EXIT_FATAL)

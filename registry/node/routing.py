@@ -1,10 +1,10 @@
-"""The parts of routing that one replica runs, wired together.
+"""Builds and connects the parts of routing for one replica.
 
-    on every replica   picks and their leases, reports of calls
-    while leading      outlier detection, which opens and closes the breakers, and the
-                       splits of releases
+These parts run on every replica: picking instances, tracking picks that are in flight,
+and handling callers' reports. These run only on the leader: outlier detection, which
+opens and closes the circuit breakers, and the traffic splits of releases.
 
-This module does not know the cluster, so the simulation uses it, too.
+This module does not import the cluster, so the simulation can also use it.
 """
 
 import asyncio
@@ -67,7 +67,7 @@ class Routing:
         self.reports.measured = self.picker.pools.measured
         self.policies = Policies(context)
         self.breakers = BreakerControl(context)
-        # Duties of the leader.
+        # These parts run only while this replica leads.
         self.splits = SplitKeeper(context, strategy)
         self.outliers = OutlierDetection(context, check_soon, is_enabled=has_breakers)
 

@@ -5,9 +5,9 @@
                                stop if the replica's terminal was closed
     SIGUSR1, SIGUSR2           nothing: there is no log file to open again
 
-Each signal is logged. Signals are caught and queued from the very start: their default
-action would end the process silently, and as process 1 of a container it would ignore
-them.
+Each signal is logged. Signals are caught and queued from the very start. Otherwise
+their default action would end the process silently, or, in process 1 of a container,
+they would be ignored.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ _log = structlog.stdlib.get_logger("registry.node.signals")
 
 
 class Signals:
-    """Turns signals into events. They are held until there is an event loop.
+    """Turns signals into events. Signals are queued until there is an event loop.
 
     ``stop`` is set by the first signal to stop, ``hurry`` by the second, and ``reload``
     by each SIGHUP.

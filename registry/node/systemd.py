@@ -1,8 +1,8 @@
 """Sends this replica's status and watchdog pings to systemd.
 
 To systemd a service is "active" while its process exists. With these messages,
-`systemctl status` also shows what the replica itself says, and a process that hangs is
-started again, as Kubernetes does by its liveness probe. See sd_notify(3).
+`systemctl status` also shows what the replica itself says, and systemd restarts a
+process that hangs, like a liveness probe in Kubernetes. See sd_notify(3).
 """
 
 import asyncio
@@ -15,8 +15,9 @@ from registry.ports import ClusterView
 from registry.replication.readiness import degraded, is_leader_silent
 
 EACH_S = 5.0
-# The watchdog timeout, as in the liveness probe of k8s/base/statefulset.yaml. The unit
-# file does not set it, since an older version under the same unit sends no pings.
+# The watchdog timeout, which equals that of the liveness probe in
+# k8s/base/statefulset.yaml. The replica sets it at runtime. The unit file cannot, since
+# an older version under the same unit would send no pings, and be killed.
 HANGS_AFTER_S = 60
 
 

@@ -30,7 +30,10 @@ class Throttling:
             await asyncio.sleep(LOOK_EVERY_S)
 
     def look(self, now_s: float) -> None:
-        """Measure the throttling under the lowest CPU limit in the last half minute."""
+        """Take a sample, and compute the throttled share of the last half minute.
+
+        If there are several CPU limits, the lowest limit is used.
+        """
         quota, self.latest = min(self._limits(), default=None), None
         if quota is None:
             self._looks.clear()

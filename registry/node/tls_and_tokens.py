@@ -32,8 +32,8 @@ Mark = tuple[object, ...] | None
 class WatchedFiles:
     """Calls ``changed`` after the files have changed.
 
-    ``run`` calls it in another thread, so the new content must be put in place in one
-    step.
+    ``run`` calls ``changed`` in another thread, so ``changed`` must put the new content
+    in place atomically.
     """
 
     def __init__(self, files: Sequence[Path], changed: Callable[[], None]) -> None:
@@ -44,7 +44,11 @@ class WatchedFiles:
         self._lock = threading.Lock()
 
     def look(self) -> None:
-        """Check once. A changed file counts only once two checks see it the same."""
+        """Check the files once, and call ``changed`` if a change has settled.
+
+        A change counts only once two checks in a row see the same state, so that a
+        half-written file is not read.
+        """
         with self._lock:
             marks, last = self._look(), self._last
             self._last = marks
@@ -52,7 +56,7 @@ class WatchedFiles:
                 self._take(marks)
 
     def read_now(self) -> None:
-        """Check once, for a caller that knows that the files are complete."""
+        """Like ``look``, but do not wait for a change to settle."""
         with self._lock:
             self._last = self._look()
             self._take(self._last)
@@ -147,7 +151,7 @@ class Protection:
             self.expiry.follow(HTTP, lambda: self._lifetime)
 
     def is_open_at(self, where: Address) -> bool:
-        """True if other machines need neither a token nor a certificate."""
+        """True if other machines can use this port without a token or certificate."""
         certificates = self.certificates
         is_trusting = (
             certificates is None or certificates.context.verify_mode is ssl.CERT_NONE
@@ -155,7 +159,7 @@ class Protection:
         return self.gate.is_open and is_trusting and not is_loopback(where.host)
 
     def warn_if_open(self, where: Address) -> None:
-        """Log a warning if the port is open, or if tokens are not encrypted."""
+        """Warn if the port needs no authentication, or tokens travel unencrypted."""
         if self.is_open_at(where):
             _log.warning(
                 "Every client that reaches this port may register services",
@@ -198,7 +202,7 @@ class Protection:
         former, flaws = self._flaws, self.certificates.flaws()
         self._flaws = flaws
         has_ended = self._lifetime is not None and self._lifetime.ends_s <= time.time()
-        # `expiry` reports a certificate that has expired.
+        # Leave out an expired certificate, which `expiry` reports.
         is_reported = flaws.itself and not has_ended
         self._refused = {HTTP_REFUSED: flaws.itself} if is_reported else {}
         if flaws != former and flaws != NO_FLAWS:
@@ -214,7 +218,10 @@ class Protection:
             )
 
     async def _keep_validating_certificate(self) -> None:
-        """Check the dates again: a refused new certificate may have become valid."""
+        """Validate the certificate periodically, since validity depends on the date.
+
+        A new certificate that was refused as not yet valid may have become valid.
+        """
         while True:
             await asyncio.to_thread(self._validate_certificate)
             if self._flaws.itself and TLS_INVALID in self._problems:
