@@ -1,8 +1,9 @@
-"""Names the nodes that appear as Consul agents: replicas and clients' machines.
+"""Chooses the Consul node names of replicas and of clients' machines.
 
-To learn whether they hold a lock, programs compare a session's node with their agent's
-node. So different machines must get different names even on the shared agent, and a
-machine should get the same name from every replica.
+To learn whether it holds a lock, a program compares the node name of the lock's session
+with the node name of its own agent. Different machines must therefore get different
+names, even if they all use the registry as one shared agent. A machine should also get
+the same name from every replica.
 """
 
 from urllib.parse import urlsplit
@@ -17,8 +18,8 @@ from registry.state.catalog.indexes import host_value
 def node_of(client: Client, context: Context) -> str:
     """Return the node name of a client's agent, which its sessions also use.
 
-    The name is the client's address. On the shared agent, a client that runs on a
-    member's machine gets that member's name instead.
+    The name is the client's address. The exception is a client that has no agent of its
+    own and runs on the machine of a cluster member: it gets that member's name.
     """
     machine = client.machine
     if client.has_own_agent:

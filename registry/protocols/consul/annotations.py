@@ -1,8 +1,8 @@
-"""The keys in ``Registration.annotations`` for values that Consul's clients send and
-expect back, but that have no field in the catalog.
+"""The keys under which Consul's extra values are stored in ``annotations``.
 
-The keys are stored in the log, so they never change. A key is left out if its value is
-the default.
+Consul's clients send some values and expect them back, but the catalog has no fields
+for them. These values go into ``Registration.annotations``. The keys are stored in the
+Raft log, so they must never change. A key is left out if its value is the default.
 """
 
 import orjson
@@ -10,19 +10,21 @@ import orjson
 from registry.model import InstanceDescription, Registration
 from registry.support.names.addresses import canonical_host
 
-# The id as the client knows it, if it differs from ours.
+# The id that the Consul client sent, if it differs from our `service_id`.
 ID = "consul.id"
-# The node that `catalog/register` named, or the client's machine if the client has its
-# own agent. NODE_META is a JSON object.
+# NODE is the node that a `catalog/register` request named, or the client's machine if
+# the client has its own agent. NODE_META is the node's metadata as a JSON object.
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
-# "true" if the service was registered without an address, so it uses its node's.
+# "true" if the service was registered without an address, and therefore uses the
+# address of its node.
 FOLLOWS_NODE = "consul.follows_node"
 # The address as `catalog/register` spelled it, if that is not its canonical form.
 # Terraform replaces a node whose address comes back in another letter case.
 SPELLING = "consul.spelling"
-# Only on the record of a node: its ID, and its tagged addresses as a JSON object.
+# The node's ID, and its tagged addresses as a JSON object. Only the registration that
+# represents the node itself has these two keys.
 NODE_ID = "consul.node_id"
 NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
 # The service's tagged addresses, as a JSON object:
@@ -34,13 +36,13 @@ PORTS = "consul.ports"
 WARNING_WEIGHT = "consul.warning_weight"
 # "true" if the client has set EnableTagOverride.
 TAG_OVERRIDE = "consul.tag_override"
-# The address of the client that made the registration. It is never shown.
+# The address of the client that made the registration. No response includes it.
 ORIGIN = "consul.origin"
 # The addresses of the last few clients that owned this id before, newest first and
-# separated by spaces. They are never shown.
+# separated by spaces. No response includes them.
 FORMER_ORIGINS = "consul.former_origins"
 
-# The origin of a client that uses `admin.sock`.
+# The value of ORIGIN for a client that connects through the Unix socket `admin.sock`.
 SOCKET = "socket"
 
 
@@ -68,7 +70,7 @@ def spelling_of(address: str) -> str:
 
 
 def as_spelled(described: InstanceDescription, host: str) -> str:
-    """Return a host as the client has spelled it."""
+    """Return a host in the spelling that the client used when it registered."""
     spelled = text(described, SPELLING)
     return spelled if spelled and canonical_host(spelled) == host else host
 
@@ -79,7 +81,7 @@ def consul_id(registration: Registration) -> str:
 
 
 def node_name(described: InstanceDescription) -> str:
-    """Return the node of an instance: its host, unless the client has named one."""
+    """Return an instance's node name: the name the client gave, or else the host."""
     if described.is_machine:
         return described.machine[0]
     return text(described, NODE) or described.host
@@ -98,8 +100,9 @@ def machine_at(origin: str) -> str:
 def machine_of(described: InstanceDescription) -> tuple[str, ...]:
     """Return the field ``machine`` for a registration with these annotations.
 
-    A service that names a node belongs to that node. Any other service belongs to two
-    machines: its client's machine, and its host, which is shown as its node.
+    A service that was registered with a node name belongs to that node. Any other
+    service belongs to two machines: the machine of the client that registered it, and
+    the service's host, which Consul's API shows as its node.
     """
     if node := text(described, NODE):
         return (node,)

@@ -36,8 +36,9 @@ INDEX_HEADER = "X-Consul-Index"
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
-# Go's client adds its datacenter to every request, and `consul watch` tests its
-# connection with this path. As in Consul, the response describes the local agent.
+# Go's client adds its configured datacenter to every request, and `consul watch` tests
+# its connection with this path. This path therefore accepts the name of a linked
+# datacenter. As in Consul, the response still describes the local agent.
 _OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"
@@ -54,12 +55,16 @@ _NOT_OFFERED = {
     "event": "user events",
     "query": "prepared queries",
 }
-# The features of the key-value store, by the same segment. Only some clients get them.
+# The features that need permissions for keys, by the first segment of their paths. To a
+# client without such permissions, these features appear to be missing.
 _OF_KEYS = {"kv": "key-value store", "session": "sessions", "txn": "transactions"}
 
 
 def authorization(request: Request) -> str | None:
-    """Return the first non-empty token from the three places where Consul takes one."""
+    """Return the request's token as the value of an Authorization header.
+
+    Consul accepts a token in three places. The first non-empty token wins.
+    """
     headers = request.headers
     for token in (request.query.get("token", ""), headers.get(TOKEN_HEADER, "")):
         if token.strip():
@@ -69,7 +74,10 @@ def authorization(request: Request) -> str | None:
 
 
 def other_datacenter(request: Request, own: str) -> tuple[str, str]:
-    """Return the option that names another datacenter and its value, or ("", "")."""
+    """Return the name and value of the query option that names another datacenter.
+
+    Return ("", "") if the request names no other datacenter.
+    """
     for option in _DATACENTER:
         if (asked := request.query.get(option, "")).lower() not in ("", own):
             return option, asked
@@ -115,12 +123,12 @@ def in_datacenter(
 
 
 def query_headers(index: int, view: ClusterView) -> dict[str, str]:
-    """Return the headers of a read. Go's client fails if one of them is missing."""
+    """Return the headers for a read's response. Go's client needs all of them."""
     return dict(((INDEX_HEADER, str(index)), *contact_headers(view)))
 
 
 def contact_headers(view: ClusterView) -> Headers:
-    """Return the response headers that describe the contact with the leader."""
+    """Return the headers that say when this replica last heard from the leader."""
     return (
         ("X-Consul-KnownLeader", "false" if is_leader_silent(view) else "true"),
         ("X-Consul-LastContact", str(int(view.age_s * 1000))),
@@ -140,19 +148,19 @@ def error_response(
     status, text = error.status, error.detail or error.title
     reads_keys = request.method in READS and _first_part(request.path) == "kv"
     is_java = "Java" in request.headers.get("User-Agent", "")
-    # Clients match on the first words of the two texts with status 403.
+    # Clients look for the prefixes "ACL not found" and "Permission denied".
     if isinstance(error, UnknownToken):
         status, text = 403, f"ACL not found: {text}"
     elif isinstance(error, Unauthenticated | NotPermitted):
         status, text = 403, f"Permission denied: {text}"
     elif isinstance(error, TokenUnconfirmed) and reads_keys and is_java:
-        # 429 is the only retryable status that Spring does not read as "no keys".
+        # Spring treats every other retryable status as "there are no keys".
         status = 429
     elif isinstance(error, SessionRefused) or (
         status in (429, 503, 504) and _first_part(request.path) in _OF_KEYS
     ):
-        # After a 503, `consul lock` kills its child and Patroni demotes its primary.
-        # After a 500 both try again.
+        # After a 503, `consul lock` kills its child process and Patroni demotes its
+        # primary. After a 500, both programs retry.
         status = 500
     elif isinstance(error, MethodNotAllowed):
         text = f"method {request.method} not allowed: {text}"
@@ -161,7 +169,7 @@ def error_response(
         if request.method not in READS and feature_of(request.path):
             return plain_error(NotOffered(), NotOffered.status, text)
         response = plain_error(error, status, text)
-        # With these headers, clients of the key-value store read "no such key".
+        # These headers make a key-value client treat the 404 as "no such key".
         response.headers.update(query_headers(1, view))
         return response
     response = plain_error(error, status, text)
@@ -179,12 +187,16 @@ def missing_feature(path: str) -> str:
 
 
 def feature_of(path: str) -> str:
-    """Like ``missing_feature``, but also for the paths of keys."""
+    """Like ``missing_feature``, but also name keys, sessions and transactions."""
     return _OF_KEYS.get(_first_part(path)) or missing_feature(path)
 
 
 def is_about_services(request: Request) -> bool:
-    """False for keys and sessions, whose errors contain keys and are often routine."""
+    """False for requests about keys, sessions and transactions.
+
+    Errors of those requests contain key names and are often routine, so they are not
+    recorded with the errors about services.
+    """
     return _first_part(request.path) not in _OF_KEYS
 
 

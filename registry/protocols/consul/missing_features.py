@@ -1,8 +1,12 @@
-"""Stubs for missing features: events, mesh, peers, and for some clients keys.
+"""Stubs for the Consul features that this registry lacks.
 
-Reads find nothing, and a watch waits as it would for a key that is never written.
-Writes are refused with 400. Clients would treat a 404 as "false" and continue silently,
-and after a 501, load balancers would consider the replica broken.
+These are events, the service mesh and peered clusters. For clients without permissions
+for keys, the key-value store is missing as well.
+
+Reads find nothing, and a blocking query waits as it would for a key that is never
+written. Writes are refused with 400. With a 404, clients would treat the result as
+"false" and continue silently. With a 501, load balancers would consider the replica
+broken.
 """
 
 import asyncio
@@ -28,8 +32,8 @@ from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import plain_error
 
-# A client without a valid token must not occupy a watcher's slot, so it waits only long
-# enough to be slowed down.
+# The longest that a blocking query without a valid token waits. Such a client must not
+# occupy a watcher's slot, so it waits only long enough to slow down its polling.
 STRANGERS_WAIT_S = 5.0
 
 _EMPTY_LISTS = (
@@ -43,7 +47,10 @@ _OF_PEERS = ("/v1/catalog/service/", "/v1/health/service/")
 
 
 class MissingFeatures:
-    """These paths need no token, as they show nothing and change nothing."""
+    """Handles the paths of missing features.
+
+    These paths need no token, because they reveal nothing and change nothing.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -61,7 +68,7 @@ class MissingFeatures:
         ]
 
     def without_peers(self, route: Route) -> Route:
-        """Return a route that finds no instance in a peered cluster, as Consul does."""
+        """Wrap a route to return an empty list for ``?peer=``, as Consul does."""
 
         async def handle(request: Request) -> Answer:
             if not request.query.get("peer"):
@@ -104,7 +111,7 @@ class MissingFeatures:
         raise self.refusal(request, conventions.not_offered(request.path))
 
     def refusal(self, request: Request, text: str) -> NotOffered:
-        """Return the error for a write, and note its client for the doctor."""
+        """Return the error for a write, and record it for ``registry doctor``."""
         context, feature = self._context, conventions.feature_of(request.path)
         trouble = trouble_of(NOT_OFFERED, origin_of(request, context.config), feature)
         context.refusals.troubles.note(trouble, context.clock.now_s())

@@ -1,7 +1,9 @@
 """Maps Consul's nodes to machine records (see ``catalog.instances.machines``).
 
-``catalog/register`` names its node. On the ``agent/`` paths, the node is the client's
-machine, and its name is the client's address. This module does no I/O.
+A machine record is a registration that represents a machine instead of a service. A
+``catalog/register`` request names its node explicitly. On the ``agent/`` paths, the
+node is the client's machine, and the node's name is the client's address. This module
+does no I/O.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -38,7 +40,7 @@ def at_host(catalog: Catalog, host: str) -> Iterator[Registration]:
 
 
 def annotated(catalog: Catalog, key: str, value: str) -> Iterator[Registration]:
-    """Yield the registrations of services that have an annotation."""
+    """Yield the service registrations whose annotation ``key`` is ``value``."""
     found = map(catalog.registration, catalog.instances.annotated.of(key, value))
     return (each for each in found if each is not None and each.name)
 
@@ -53,17 +55,20 @@ def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:
 
 
 def is_known(catalog: Catalog, node: str) -> bool:
-    """True if a node has a record or a service."""
+    """True if a node has a machine record or a service."""
     return bool(catalog.machines.find(node)) or any(services_on(catalog, node))
 
 
 def overlaps(record: Registration, services: Collection[str]) -> bool:
-    """True if a record applies to any of these names or prefixes."""
+    """True if a machine record applies to any of these service names or prefixes."""
     return any(prefix_patterns.overlaps(services, one) for one in record.tags)
 
 
 def describing(name: str, records: Iterable[Registration]) -> Registration | None:
-    """Return the record that best describes a node: the newest registered one."""
+    """Return the machine record that best describes a node.
+
+    Records from ``catalog/register`` are preferred, and then the newest record wins.
+    """
     named = (
         record
         for record in records
@@ -74,12 +79,19 @@ def describing(name: str, records: Iterable[Registration]) -> Registration | Non
 
 
 def is_registered(record: Registration) -> bool:
-    """True if ``catalog/register`` has made a record. Others only hold checks."""
+    """True if a machine record was created by ``catalog/register``.
+
+    Other machine records exist only to hold checks.
+    """
     return bool(annotations.text(record, annotations.NODE))
 
 
 def meta_of(source: Registration) -> dict[str, str]:
-    """Return a node's metadata, from its record or from the copy in a service."""
+    """Return a node's metadata.
+
+    ``source`` is the node's machine record, or a service on the node, which has a copy
+    of the metadata.
+    """
     meta: Mapping[str, Any] = source.metadata
     if not source.is_machine:
         meta = annotations.json_object(source, annotations.NODE_META)

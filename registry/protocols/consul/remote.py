@@ -1,12 +1,15 @@
 """How Consul's clients see the instances of other datacenters. No I/O.
 
-With ``?dc=west``, a copy has the same name, id and node as in the datacenter west.
+A link copies the instances of another datacenter, say west, into our catalog. A client
+that reads with ``?dc=west`` sees each copy with its original name, id and node.
 
-A stand-in is listed among our own instances, and gateways join checks and services by
-node and id. With its original node and id, it would inherit the failure or maintenance
-of a local instance with the same names. So its node and its id end in ``.west``, as
-Consul's members do in the WAN. The suffix ``@west`` would not work: templates name
-HAProxy's servers after nodes and ids, and HAProxy refuses to start with such a name.
+During a failover, such an instance is also listed among our own instances, as a
+*stand-in*. Gateways match checks to services by node and id. If a stand-in kept its
+original node and id, it would inherit the failure or maintenance of a local instance
+with the same node and id. We therefore append ``.west`` to both, as Consul does with
+the names of its WAN members. The suffix ``@west`` would not work: templates name
+HAProxy's servers after nodes and ids, and HAProxy refuses to start if a server name
+contains ``@``.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,7 +25,7 @@ from registry.support.names.remote_names import is_remote, plain_name
 
 
 def as_seen(registration: Registration) -> Registration:
-    """Return a copy or a stand-in with the names that Consul's clients get."""
+    """Return another datacenter's instance with the names that Consul's clients see."""
     ending = "" if is_remote(registration.name) else f".{registration.datacenter}"
     said = dict(registration.annotations)
     consul_id = said.get(annotations.ID) or plain_name(registration.service_id)
@@ -43,7 +46,7 @@ def refuse_id(catalog: Catalog, consul_id: str, may_see: Callable[[str], bool]) 
 
 
 def refuse_node(catalog: Catalog, node: str, may_see: Callable[[str], bool]) -> None:
-    """Raise RemoteInstance if only stand-ins are on this node."""
+    """Raise RemoteInstance if this node has only instances of another datacenter."""
     for each in _stand_ins(catalog, node.lower(), may_see):
         if annotations.node_name(each).lower() == node.lower():
             if nodes.is_known(catalog, node):
@@ -54,7 +57,10 @@ def refuse_node(catalog: Catalog, node: str, may_see: Callable[[str], bool]) -> 
 def _stand_ins(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Iterator[Registration]:
-    """Yield the stand-ins, ``as_seen``, whose id or node may be ``name``."""
+    """Yield the other datacenters' failover instances whose id or node may be ``name``.
+
+    They have the names that Consul's clients see (``as_seen``).
+    """
     base, _, there = name.rpartition(".")
     if not (base and catalog.failovers.has_link(there)):
         return

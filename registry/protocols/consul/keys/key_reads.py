@@ -20,18 +20,18 @@ from registry.state.keys.limits import KIB, MIB
 from registry.state.keys.records import Pair
 from registry.state.keys.store import NEVER_CHANGED
 
-# The JSON of a value above this size is cached, because one change may wake thousands
-# of readers.
+# The JSON of a value larger than SHARED_FROM_BYTES is cached, because one change may
+# wake thousands of readers. The cache holds at most MAX_SHARED_BYTES.
 SHARED_FROM_BYTES, MAX_SHARED_BYTES = 8 * KIB, 16 * MIB
-# A raw value is served from the console's origin, so browsers must not render it as
-# HTML.
+# A raw value is served from the same origin as the web console, so browsers must not
+# render the value as HTML.
 _RAW = (
     ("Content-Type", "text/plain"),
     ("X-Content-Type-Options", "nosniff"),
     ("Content-Security-Policy", "sandbox"),
 )
-# This hint is only a header and is not logged, because Spring constantly reads folders
-# that it has no permission for.
+# This warning is only sent as a header and is not logged, because Spring constantly
+# reads folders for which it has no permission.
 _HIDDEN = (HEADER, "The token may read no key with this prefix: see its read_keys.")
 
 
@@ -45,7 +45,7 @@ class KeyReads:
         )
 
     async def get(self, request: Request) -> Answer:
-        """Handle a read. An option is on if it is present, whatever its value."""
+        """Handle a read. A query option counts as set whatever its value is."""
         query = request.query
         if "keys" in query or "recurse" in query:
             if permissions.is_hidden(request, prefix := options.key_of(request)):

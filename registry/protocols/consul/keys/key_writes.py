@@ -46,14 +46,15 @@ class KeyWritePaths:
         code = await self._writes.write(
             operation, client, context.deadline_s(), user_of(request)
         )
-        if code is Code.UNKNOWN_SESSION:  # Patroni matches the first two words.
+        # Patroni looks for the words "invalid session".
+        if code is Code.UNKNOWN_SESSION:
             raise SessionRefused(
                 f"invalid session {shown(session_id)}", field="acquire"
             )
         return boolean_reply(code is Code.OK)
 
     async def delete(self, request: Request) -> Answer:
-        """Delete a key or a tree."""
+        """Delete one key, or all keys under a prefix."""
         context, option = self._context, options.one_of(request, "recurse", "cas")
         if option == "recurse":
             operation = Operation(Verb.DELETE_TREE, options.key_of(request))
@@ -72,5 +73,5 @@ class KeyWritePaths:
         return boolean_reply(code is Code.OK)
 
     async def without_key(self, _request: Request) -> Answer:
-        """Refuse ``/v1/kv``. Only a path with the slash names the tree of all keys."""
+        """Refuse a write to ``/v1/kv``. Only ``/v1/kv/`` addresses all keys."""
         raise InvalidField("Missing key name: write /v1/kv/KEY", field="key")

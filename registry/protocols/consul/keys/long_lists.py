@@ -1,6 +1,7 @@
-"""Renders lists of pairs or names in pieces, each of which takes about a millisecond.
+"""Renders long JSON lists of key-value pairs or key names in pieces.
 
-Each non-empty piece begins with a comma, so rendering can resume at any position.
+One piece takes about a millisecond to render. Each non-empty piece begins with a comma,
+so rendering can resume at any position in the list.
 """
 
 from bisect import bisect_right
@@ -13,15 +14,17 @@ from registry.protocols.consul.keys.documents import pair_document
 from registry.state.keys.limits import KIB
 from registry.state.keys.records import Pair
 
-# A piece ends after this many pairs, or once their keys and values have this size.
+# A piece ends after PIECE_PAIRS pairs, or once its keys and values add up to
+# PIECE_BYTES.
 PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB
 
 
 class Form(NamedTuple):
-    """The format in which a client wants a tree."""
+    """The format in which a client wants the keys under a prefix listed."""
 
-    # None lists whole pairs. A string lists only key names, each cut off after this
-    # separator unless it is empty.
+    # With None, keys are listed with their values. With a string, only key names are
+    # listed. If the string is not empty, each name is truncated after its first
+    # occurrence behind the prefix.
     separator: str | None
     is_pretty: bool
 
@@ -46,7 +49,10 @@ def pieces_of_tree(
     is_readable: Callable[[str], bool] | None,
     at: int = 0,
 ) -> Iterator[tuple[bytes, int]]:
-    """Yield the pieces from offset ``at`` on, each with the offset of the next pair."""
+    """Yield the rendered pieces, starting at ``pairs[at]``.
+
+    Each piece comes with the offset in ``pairs`` at which the next piece starts.
+    """
     separator = form.separator
     while at < len(pairs):
         documents: list[object] = []
@@ -70,7 +76,7 @@ def pieces_of_tree(
 
 
 def _offset_after(pairs: list[Pair], folder: str, at: int) -> int:
-    """Return the first offset from ``at`` on whose key is outside ``folder``."""
+    """Return the offset of the first pair outside ``folder``, searching from ``at``."""
     if at == len(pairs) or not pairs[at].key.startswith(folder):
         return at
     return bisect_right(pairs, folder, at, key=lambda pair: pair.key[: len(folder)])

@@ -1,12 +1,15 @@
 """Decides which sessions end when their machine leaves or is removed.
 
-Ending the session of a lock holder that is still alive would allow two holders. So a
-session ends only if its node name certainly identifies a single machine. On the shared
-agent, the client's address does not, because NAT may hide many machines behind it.
-Neither does the name of a replica.
+If we ended the session of a lock holder that is still alive, two programs could hold
+the lock. A session therefore ends with its node only if the node name is certain to
+identify a single machine. Two kinds of node name do not identify one:
 
-The decision is made when the session is created, because the settings and the replicas
-may have changed by the time its node is removed.
+- The address of a client that has no agent of its own, because NAT may hide many
+  machines behind one address.
+- The name of a replica.
+
+We decide this when the session is created, because the settings and the replicas may
+have changed by the time the session's node is removed.
 """
 
 from registry.http.access.grants import Permission
@@ -33,18 +36,21 @@ def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool
     """True if a new session should end when its node is removed.
 
     ``is_own_node`` is true if the session's creator named the node or has its own
-    agent. A session with a TTL never ends early, because its holder relies on that
-    time.
+    agent. A session with a TTL never ends early, because its holder relies on keeping
+    its locks for the whole TTL.
     """
     return is_own_node and not (terms.lasts_s or agents.is_replica(terms.node, context))
 
 
 async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Headers:
-    """End the sessions of the writer's machine. The writer must have caught up.
+    """End the sessions of the machine that ``writer`` writes for.
 
-    ``doubt`` is a reason why lock holders may still be running on the machine. Return a
-    header that explains why any sessions remain. ``GET /why`` must not show that text,
-    because its readers need no permission for keys.
+    The writer must already have caught up with the leader. If ``doubt`` is not empty,
+    no session is ended: it is the reason why lock holders may still be running on the
+    machine.
+
+    Return a header that explains why any sessions remain. ``GET /why`` must not show
+    that explanation, because clients without permissions for keys can read ``/why``.
     """
     context, node = writer.context, writer.client.machine
     if not permissions.patterns(request, Permission.READ_KEYS):

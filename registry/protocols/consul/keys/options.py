@@ -1,9 +1,12 @@
 """Reads the key, the options and the body of a request about keys.
 
-Consul redirects a path with the parts ``//``, ``.`` or ``..`` to its clean form. Reads
-follow that redirect, so they get the clean key here, too. The redirect breaks writes:
-Go turns them into a GET, and Python drops the body. We refuse such writes, because a
-path that was built from an empty variable must not change or delete other keys.
+If a path contains ``//``, ``.`` or ``..``, Consul redirects the client to the
+normalized path. Clients follow that redirect when they read, so we normalize the key of
+a read.
+
+In Consul, the redirect breaks writes: Go's client turns the write into a GET, and
+Python's client drops the body. We refuse writes to such paths, because a path that was
+built from an empty variable must not change or delete other keys.
 """
 
 import re
@@ -20,7 +23,7 @@ from registry.protocols.plain_errors import shown
 from registry.support.parsing.spelling import MAX_SEARCHED, Names
 
 MAX_NUMBER = 2**64 - 1
-# Longer than every id that the registry makes.
+# A session id in a request is truncated to this length. Every real id is shorter.
 MAX_SESSION_ID_CHARS = 64
 
 _NUMBER = re.compile(r"[0-9]{1,20}").fullmatch
@@ -31,7 +34,7 @@ _NAMES = Names(_OF_WRITES)
 def key_of(request: Request) -> str:
     """Return the key or prefix in the path, which may be empty. Raises InvalidField."""
     key = request.match_info.get("key", "")
-    if "%" in key:  # The router leaves escapes that are not UTF-8 as they are.
+    if "%" in key:  # The router does not decode escapes that are invalid UTF-8.
         path = unquote_to_bytes(request.rel_url.raw_path)
         try:
             key = path.decode().partition("/v1/kv/")[2]
@@ -41,7 +44,7 @@ def key_of(request: Request) -> str:
 
 
 def named_key(request: Request) -> str:
-    """Like ``key_of``, for a request that needs a key."""
+    """Like ``key_of``, but raise InvalidField if the key is empty."""
     if key := key_of(request):
         return key
     raise InvalidField("Missing key name", field="key")
@@ -55,7 +58,7 @@ def checked(key: str, *, must_be_clean: bool = False) -> str:
 
 
 def writable(key: str) -> str:
-    """Like ``checked``, but a GET must also be able to find the key."""
+    """Like ``checked``, but also refuse a key that a GET would normalize to another."""
     return checked(key, must_be_clean=True)
 
 
@@ -72,10 +75,12 @@ def number(request: Request, option: str) -> int:
 
 
 def one_of(request: Request, *options: str) -> str:
-    """Return which of ``options`` a write has, or "" for none. Raises InvalidField.
+    """Return which of ``options`` is in the query, or "" if none is.
 
-    A mistyped ``acquire`` or ``cas`` is refused. Ignoring it would result in a plain
-    write, and the client would mistake the response ``true`` for an acquired lock.
+    Raises InvalidField if several are, or if an option looks like a mistyped
+    ``acquire``, ``cas`` or other write option. If we ignored such a typo, the request
+    would be a plain write, and the client would mistake the response ``true`` for an
+    acquired lock.
     """
     for sent in islice(request.query, MAX_SEARCHED):
         if sent not in _OF_WRITES and (likely := _NAMES.nearest(sent)) is not None:
@@ -90,7 +95,7 @@ def one_of(request: Request, *options: str) -> str:
 async def secret_body(
     context: Context, request: Request, max_bytes: int, too_large: str
 ) -> bytes:
-    """Read a body that contains values, and hide it from the request logs."""
+    """Read a body that contains values of keys, and hide it from the request logs."""
     try:
         return await context.read_values(request, max_bytes, too_large)
     finally:

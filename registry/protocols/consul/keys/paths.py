@@ -1,9 +1,10 @@
-"""The routes of keys and sessions, with the behaviour of 0.3.0 as a fallback.
+"""The routes of keys and sessions, with a fallback for clients that get no keys.
 
-Released programs read optional keys without any permission, even while the cluster has
-no leader. So a client without permissions for keys finds no keys and cannot write. The
-same applies to every client until the upgrade is finalized. These responses need no
-leader.
+Release 0.3.0 had no key-value store, and answered every read of a key with "not found".
+Programs that were set up for that release read optional keys without any permission,
+even while the cluster has no leader. To keep them working, a client without permissions
+for keys finds no keys and cannot write any. Until the upgrade is finalized, every
+client is treated that way. These fallback responses need no leader.
 """
 
 from collections.abc import Awaitable
@@ -39,8 +40,8 @@ _RULE = Rule(Permission.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
-# How long to spend catching up, in case this replica has not yet applied the
-# finalization of an upgrade.
+# How long a request may wait for this replica to catch up with the leader. The log may
+# contain the finalization of an upgrade that this replica has not applied yet.
 CATCH_UP_S = 1.0
 
 
@@ -107,7 +108,10 @@ class KeyPaths:
         return replace(route, handler=handle)
 
     async def _before_finalize(self, route: Route, request: Request) -> Answer:
-        """Catch up first, in case this replica has missed the finalization."""
+        """Handle a request while the schema on this replica does not support keys.
+
+        Catch up with the leader first, because the upgrade may already be finalized.
+        """
         context = self._context
         if not is_sure_of_schema(context.view()):
             await context.barriers.barrier(context.deadline_s())
@@ -121,7 +125,8 @@ class KeyPaths:
         if rules.keys or rules.schema <= NONE_YET:
             return await route.handler(request)
         answer = await self._without_keys(request)
-        # The first key may be written while the request waits.
+        # The upgrade may be finalized and a key written while the request waits, so
+        # wake the request when any key changes.
         if isinstance(answer, Held):
             change = partial(context.key_watches.change, _ALL_KEYS)
             return Held(_ALL_KEYS, change, answer.wait_s)

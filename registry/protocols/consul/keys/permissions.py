@@ -27,7 +27,10 @@ NO_PERMISSIONS = "The token has no rights for keys: it needs read_keys or write_
 
 
 def client_name(request: Request) -> str:
-    """Return the name for ``Session.may_be_used_by``."""
+    """Return the client's name for ``Session.may_be_used_by``.
+
+    The name is empty for a client that may use every session.
+    """
     grant = judged_grant(request)
     return "" if grant is None or grant.is_admin else grant.name
 
@@ -41,7 +44,8 @@ def patterns(request: Request, permission: Permission) -> tuple[str, ...]:
 def is_hidden(request: Request, prefix: str) -> bool:
     """True if the client may not read any possible key under a prefix.
 
-    Then not even the index may depend on the tree, or it would reveal which keys exist.
+    In that case the response's index must not depend on the keys under the prefix
+    either, because the index would reveal which keys exist.
     """
     readable = patterns(request, Permission.READ_KEYS)
     is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)
@@ -49,7 +53,10 @@ def is_hidden(request: Request, prefix: str) -> bool:
 
 
 def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:
-    """Return a test for the keys that the client may read, or None if it reads all."""
+    """Return a predicate that is true for the keys that the client may read.
+
+    Return None if the client may read every key under the prefix.
+    """
     grant = judged_grant(request)
     if grant is None or grant.allows_tree(Permission.READ_KEYS, prefix):
         return None
@@ -57,7 +64,7 @@ def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:
 
 
 def permit_sessions(request: Request) -> None:
-    """Raise NotPermitted unless the client may write some key."""
+    """Raise NotPermitted unless the client may write at least one key."""
     if not patterns(request, Permission.WRITE_KEYS):
         raise NotPermitted(
             f"the client {client_name(request)!r} needs write_keys"
@@ -66,7 +73,11 @@ def permit_sessions(request: Request) -> None:
 
 
 def permit_operation(request: Request, context: Context, operation: Operation) -> None:
-    """Raise NotPermitted unless the client may do this. Trees are filtered later."""
+    """Raise NotPermitted unless the client may perform this operation.
+
+    Reading a tree is always allowed, because unreadable keys are removed from the
+    result later.
+    """
     grant, verb, key = judged_grant(request), operation.verb, operation.key
     if verb in ON_TREES:
         if verb is not Verb.GET_TREE:
@@ -87,7 +98,10 @@ def permit_operation(request: Request, context: Context, operation: Operation) -
 
 
 def why_stranger(request: Request, context: Context) -> str:
-    """Return what is wrong with the token of a ``STRANGER``, or "" if nothing is."""
+    """Return why a client was classed as ``STRANGER`` and gets no keys.
+
+    Return "" if nothing is wrong with its token.
+    """
     try:
         grant = grant_of(request, context.gate, conventions.authorization(request))
     except TokenRequired:
@@ -100,7 +114,7 @@ def why_stranger(request: Request, context: Context) -> str:
 
 
 def note_unknown_token(request: Request, context: Context) -> None:
-    """Record for the doctor that a client gets no keys because its token is unknown."""
+    """Record for ``registry doctor`` that a client read keys with an unknown token."""
     is_read = request.method == "GET" and request.path.startswith("/v1/kv")
     if is_read and context.keys.store.pairs:
         _note(request, context, KEYS_UNKNOWN_TOKEN)
@@ -113,7 +127,10 @@ def _note(request: Request, context: Context, code: TroubleCode) -> None:
 
 
 def name_for_audit(request: Request, operations: Sequence[Operation]) -> None:
-    """Record the first written key, or else the first read key, for the audit log."""
+    """Choose the key that the audit log shows for a transaction.
+
+    That is the first key that the transaction writes, or else the first that it reads.
+    """
     if operations:
         first = next((op for op in operations if op.verb in WRITING), operations[0])
         request[parse.SUBJECT] = {

@@ -1,8 +1,9 @@
 """Consistency and blocking queries for all reads of keys and sessions.
 
-A read waits for a read barrier unless it has the option ``stale``. Consul sends each
-plain read to its leader, and Patroni, Vault and OpenTofu rely on that without asking
-for ``consistent``.
+Unless a read has the option ``stale``, it waits for a read barrier: until this replica
+has caught up with the leader. Consul forwards every such read to its leader. Patroni,
+Vault and OpenTofu rely on getting current data that way, and do not ask for
+``consistent``.
 """
 
 import asyncio
@@ -22,9 +23,11 @@ from registry.protocols.consul.reading import options
 from registry.protocols.frontend import Context
 from registry.state.catalog.records import POSITION_BITS
 
-# Set once a request has passed a barrier. Every later state is current enough for it.
+# Set on a request once it has passed a read barrier. The replica's state only gets
+# newer after that, so the request needs no second barrier.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
-# A longer response is cached for the fast path only if it is read with ``stale``.
+# The fast path caches a response above this size only if the request has the option
+# ``stale``.
 MAX_KEPT_BYTES = 16 * 1024
 
 
@@ -33,7 +36,7 @@ class Queries:
         self._context = context
 
     def is_stale(self, request: Request) -> bool:
-        """True if the request accepts the state of this replica as it is now."""
+        """True if the request may be served without catching up with the leader."""
         query = request.query
         if not query or options.is_consistent(request):
             return False
@@ -42,7 +45,10 @@ class Queries:
         return "stale" in query
 
     async def reach(self, request: Request) -> None:
-        """Wait until the state is current enough for a read. Raises RegistryError."""
+        """Wait until this replica is current enough for a read.
+
+        Raises RegistryError.
+        """
         context = self._context
         if self.is_stale(request):
             await context.reach()
@@ -73,7 +79,10 @@ class Queries:
         version: Callable[[], Hashable],
         render: Callable[[], Reply | None],
     ) -> Reply:
-        """Let the fast path cache and repeat a reply, if possible. See ``Source``."""
+        """Let the fast path cache a reply and serve it again, if possible.
+
+        See ``Source``.
+        """
         if "index" in request.query or "max_stale" in request.query:
             return reply
         if self.is_stale(request):
@@ -86,10 +95,12 @@ class Queries:
         return reply
 
     def held(self, request: Request, subject: Subject, position: int) -> Held | None:
-        """Return a ``Held`` if the client has seen ``position`` and must wait.
+        """Return a ``Held`` if a blocking query must wait for a change, or else None.
 
-        An index beyond this replica's comes from another cluster, or from a replica
-        that is ahead. Such a client gets an immediate response with the true index.
+        The query waits if the client has already seen ``position``. If the client's
+        index is higher than this replica's, it came from another cluster or from a
+        replica that is ahead. Such a client gets an immediate response with this
+        replica's index.
         """
         if not request.query:
             return None
@@ -107,7 +118,7 @@ class Queries:
         return ((conventions.INDEX_HEADER, str(position)), *self.contact())
 
     def contact(self) -> Headers:
-        """Return the headers that describe the contact with the leader."""
+        """Return the headers that say when this replica last heard from the leader."""
         return conventions.contact_headers(self._context.view())
 
 

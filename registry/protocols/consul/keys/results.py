@@ -22,7 +22,10 @@ Results = list[tuple[Verb, Pair]]
 def results_answer(
     request: Request, results: Results, headers: Headers, context: Context
 ) -> Answer:
-    """Show the results that the client may read. A stream is never indented."""
+    """Return the response with the results that the client may read.
+
+    A long response is streamed, and is then not indented even with ``pretty``.
+    """
     is_readable = permissions.readable_in(request, "")
     if len(results) <= PIECE_PAIRS and sum(map(_shown_bytes, results)) <= PIECE_BYTES:
         shown = list(_documents(results, is_readable))

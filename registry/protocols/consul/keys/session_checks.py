@@ -1,7 +1,8 @@
-"""Finds the checks that a new session names, so that the session can end with them.
+"""Finds the checks that a new session names, so that it ends when they fail.
 
-A session is only tied to a check on its own node or machine. If it were tied to another
-machine's check with the same id, it would outlive its client.
+The link from a session to such a check is called a tie. A session is only tied to a
+check on its own node or machine. If it were tied to another machine's check with the
+same id, the session could outlive its client.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +25,7 @@ from registry.support.wording.visible import visible
 def tie_to(
     check_id: str, catalog: Catalog, clients: Sequence[Client], known: Sequence[str]
 ) -> Tie:
-    """Return a tie to the check, from the first of ``clients`` that has the check.
+    """Look for a check on each of ``clients`` in turn, and return a tie to it.
 
     ``known`` lists the services whose checks the session may use. Raises
     SessionRefused.

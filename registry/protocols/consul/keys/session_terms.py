@@ -8,20 +8,24 @@ from registry.protocols.consul.writing.spelling import judge_session
 from registry.protocols.plain_errors import shown
 from registry.state.keys.records import Terms
 
-# As in Consul, a session lives for twice its TTL. Patroni counts on that: with less,
-# its primary would still take writes when the next one is promoted.
+# As in Consul, a session lives for twice its TTL. Patroni relies on that: if the
+# session ended sooner, the old primary would still accept writes when a new primary is
+# promoted.
 TTL_FACTOR = 2
 MIN_TTL_S, MAX_TTL_S = 1.0, 86_400.0
 DEFAULT_LOCK_DELAY_S, MAX_LOCK_DELAY_S = 15.0, 60.0
 MAX_TEXT_CHARS = 512
-# The limit for each of Checks, NodeChecks and ServiceChecks.
+# The most entries that each of Checks, NodeChecks and ServiceChecks may have.
 MAX_CHECKS = 16
 # Consul's check of a node's agent. There are no agents here, so it always passes.
 AGENT_CHECK = "serfHealth"
 
 
 def terms_of(document: Document, owner: str) -> Terms:
-    """Return the terms without their ties. Raises subclasses of BadRequest."""
+    """Parse the settings of a new session. Raises subclasses of BadRequest.
+
+    The field ``ties`` is left empty: the caller looks up the session's checks.
+    """
     judge_session(document)
     behavior, ttl_text = _text(document, "Behavior"), _text(document, "TTL")
     if behavior not in ("", "release", "delete"):
@@ -72,7 +76,10 @@ def _ids(document: Document, key: str) -> tuple[str, ...]:
 
 
 def _ttl_s(text: str) -> float:
-    """Parse a TTL, or return 0 for none. Patroni matches the errors' first words."""
+    """Parse a TTL, or return 0 if there is none.
+
+    Patroni looks for the first words of these error messages, so keep them.
+    """
     if (ttl_s := go_seconds(text or "0")) is None:
         raise SessionRefused(f"Session TTL {shown(text)} invalid: write it as 30s")
     if ttl_s and not MIN_TTL_S <= ttl_s <= MAX_TTL_S:

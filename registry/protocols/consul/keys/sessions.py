@@ -31,7 +31,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.state.keys.records import Session, Tie
 
-# A list of more sessions is streamed, because the full list can reach 25 MB.
+# With more sessions than this, the list is streamed, because it can reach 25 MB.
 MAX_UNSTREAMED = 500
 _NEVER_ENDS = "this session outlives its client: give it a TTL or a check"
 _METHODS = {
@@ -70,8 +70,8 @@ class SessionPaths:
             ends_with_node=ends_with_node(terms, context, is_own_node=bool(own_node)),
             user=user_of(request),
         )
-        # The warnings go only into a header: clients expect no extra field in the body,
-        # and the readers of `GET /why` need no permission for keys.
+        # The warnings go only into a header. Clients expect no extra field in the body,
+        # and `GET /why` can be read by clients that have no permission for keys.
         headers = tuple(header_of(bounded(warnings)).items())
         return json_reply(request, {"ID": session_id}, headers)
 
@@ -156,7 +156,11 @@ class SessionPaths:
         yield b"\n]" if is_pretty and not is_first else b"]"
 
     async def unknown(self, request: Request) -> Answer:
-        """Refuse another path or method. A 404 would mean that a session has ended."""
+        """Refuse an unknown path, or a known path with the wrong method.
+
+        A wrong method gets 405, because a client would take a 404 to mean that its
+        session has ended.
+        """
         method = _METHODS.get(request.match_info["path"].partition("/")[0])
         if method is not None and method != request.method:
             raise MethodNotAllowed(f"use {method}", allow=(method,))

@@ -118,7 +118,11 @@ def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:
 
 
 def errors_in(report: Report, operations: list[Operation]) -> _Errors:
-    """Return the error messages. Like Consul, report only lock-delays if any exist."""
+    """Return the error message of each failed operation.
+
+    As in Consul, if any operation failed because of a lock delay, only those failures
+    are reported.
+    """
     delayed = [each for each in report.failures if each.code is Code.LOCK_DELAYED]
     return [
         (failure.place, _text(operations[failure.place], failure))
@@ -144,17 +148,21 @@ def _text(operation: Operation, failure: Failure) -> str:
 
 
 def _quoted(key: str) -> str:
-    """Return a whole key as Go quotes it. Long keys often differ only at their end."""
+    """Quote a key as Go does, without shortening it.
+
+    Long keys often differ only at their end.
+    """
     escaped = key.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{visible(escaped)}"'
 
 
 def operations_in(body: bytes) -> tuple[list[Operation], _Errors]:
-    """Parse a body into its operations, or Consul's messages for the invalid ones.
+    """Parse a body, and return its operations and the errors of invalid operations.
 
-    Raises subclasses of BadRequest, whose messages never contain a value.
+    If there are errors, no operations are returned. A malformed body raises a subclass
+    of BadRequest, whose message never contains the value of a key.
     """
-    # Go sends null for a list to which nothing was added.
+    # Go's client sends null for an empty list.
     sent = parse_json(body) if body else {}
     sent = [] if sent is None else sent
     if not isinstance(sent, list) or not all(isinstance(each, dict) for each in sent):
@@ -177,7 +185,10 @@ def operations_in(body: bytes) -> tuple[list[Operation], _Errors]:
 
 
 def _fields(item: Document) -> Document:
-    """Refuse unknown fields. A misspelt Key would let delete-tree delete all keys."""
+    """Return the object ``KV`` of an operation, and refuse unknown fields.
+
+    If a misspelled ``Key`` were ignored, ``delete-tree`` would delete all keys.
+    """
     if not item.has("KV") or item.keys_beside(_ONLY_KV):
         raise item.invalid("KV", "must be the only field: transactions are for keys")
     fields = item.child("KV")
@@ -208,7 +219,10 @@ def _operation(verb: Verb, fields: Document) -> Operation:
 
 
 def _value(fields: Document) -> bytes:
-    """Decode a value as Go does: from base64 with optional line breaks, or a list."""
+    """Decode a value as Go does: from base64, or from a list of byte values.
+
+    The base64 text may contain line breaks.
+    """
     sent = fields.as_sent("Value", "")
     with suppress(ValueError, TypeError):
         if isinstance(sent, str):

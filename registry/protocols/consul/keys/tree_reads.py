@@ -1,8 +1,8 @@
 """``GET /v1/kv/PREFIX`` with ``recurse`` or ``keys``.
 
-Clients with the same prefix, format and permissions share one rendering. A long
-response is streamed. Only its beginning is shared; each client renders the rest as it
-reads.
+Clients with the same prefix, format and permissions share one serialized response,
+called a rendering. A long response is streamed, and only its beginning is shared. The
+rest is serialized separately for each client, as fast as that client reads it.
 """
 
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterator
@@ -28,7 +28,10 @@ Pieces = Callable[[int], Iterator[tuple[bytes, int]]]
 
 
 class _Rendering:
-    """The shared beginning of a response. An empty list has no pieces and no body."""
+    """The serialized beginning of a response, which several clients share.
+
+    If the list of keys is empty, both ``pieces`` and ``body`` stay empty.
+    """
 
     def __init__(self, pieces_from: Pieces, count: int, ending: bytes) -> None:
         self.pieces_from = pieces_from
@@ -36,7 +39,7 @@ class _Rendering:
         self.pieces: list[bytes] = []
         # The whole response, if it is short and not empty.
         self.body = b""
-        # The offset of the first pair that is not in the pieces.
+        # The offset of the first key-value pair that has not been serialized yet.
         self.rest_at = 0
         self._count = count
         self._size_bytes = 0
@@ -46,7 +49,10 @@ class _Rendering:
         return self.rest_at == self._count or self._size_bytes >= MAX_SHARED_BYTES
 
     def steps(self) -> Iterator[int]:
-        """Add pieces, and yield their sizes. Several callers may take turns."""
+        """Serialize one piece per step, and yield its size in bytes.
+
+        Several callers may iterate at the same time: each step adds the next piece.
+        """
         while not self.is_done:
             piece, self.rest_at = next(self.pieces_from(self.rest_at))
             if piece:
@@ -66,11 +72,12 @@ class TreeReads:
         self._trees = Trees(context.keys, self._lane)
 
     async def get(self, request: Request, prefix: str) -> Answer:
-        """Return the pairs of a tree, or its key names."""
+        """Return the keys under a prefix, with their values or as names only."""
         queries = self._queries
         await queries.reach(request)
         tree, position = await self._trees.read(prefix)
-        # A tree that has changed meanwhile must not wait for a further change.
+        # If the tree changed while it was being read, respond now instead of blocking
+        # until the next change.
         is_current = tree is None or not tree.change.done()
         if is_current and (
             held := queries.held(request, (Kind.TREE, prefix), position)
@@ -96,7 +103,7 @@ class TreeReads:
     async def _rendered(
         self, request: Request, tree: Tree, form: Form
     ) -> tuple[Hashable, _Rendering]:
-        """Return the rendering that this client shares with others, and its key."""
+        """Return the rendering that this client shares, after its cache key."""
         is_readable = permissions.readable_in(request, tree.prefix)
         key = (
             form,

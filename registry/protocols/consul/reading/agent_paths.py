@@ -1,8 +1,9 @@
 """`GET /v1/agent/…` for services and checks: all the cluster's registrations, by id.
 
-In Consul, an id is unique only on its machine. If two registrations have the same id, a
-client sees its own: we prefer a service that its token may register, and then one on
-its machine. A machine that has its own agent sees only its own registrations.
+In Consul, an id is unique only on its machine, so two registrations may have the same
+id. A client should then see its own registration. We prefer a service that the client's
+token may register, and after that a service on the client's machine. A client that has
+its own agent sees only the registrations of its machine.
 """
 
 import asyncio
@@ -52,17 +53,18 @@ from registry.state.catalog.records import instance_key
 MAX_AT_ONCE = 2
 # Load balancers only look at the status code.
 _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
-# Ids may contain slashes. The pattern excludes the write paths, so that a GET on them
-# still gets the error that says to use PUT.
+# Ids may contain slashes. The pattern excludes the write paths, so that a GET on a
+# write path still gets the error that says to use PUT.
 _ID = "{id:(?!register/$|deregister/|maintenance/).+}"
 
 
 class AgentPaths:
-    """The handlers of the agent's reads. They have no cache and no blocking index.
+    """Handles the reads under ``agent/``, which use no cache and no blocking index.
 
-    ``services`` and ``service`` show the stored tags, ignoring what an election does to
-    the tag ``leader``. Clients compare these responses with their own definitions, and
-    write them back.
+    ``agent/services`` and ``agent/service`` show the tags as they were registered, even
+    if an election adds or hides the tag ``leader`` elsewhere. The reason is that
+    clients compare these responses with their own service definitions, and write them
+    back.
     """
 
     def __init__(self, context: Context) -> None:
@@ -100,7 +102,11 @@ class AgentPaths:
         )
 
     def _node_checks(self, request: web.Request, client: Client) -> list[Document]:
-        """Return the checks of the client's machine, worst last so it wins an id."""
+        """Return the checks of the client's machine, sorted from best to worst.
+
+        If two checks have the same id, the later and worse check replaces the earlier
+        one in the response.
+        """
         readable, services = options.readable(request), Permissions(request).services()
         found: list[Document] = []
         for record in self._catalog.machines.find(client.machine):
@@ -225,7 +231,10 @@ class AgentPaths:
         }
 
     async def _in_path(self, request: web.Request) -> Registration:
-        """Return the registration with the id in the path. Hidden ids are unknown."""
+        """Return the registration whose id is in the path.
+
+        A registration that the client may not see is reported as unknown.
+        """
         await self._context.reach()
         consul_id = request.match_info["id"]
         client = client_of(request, self._context.config)
@@ -264,8 +273,9 @@ class AgentPaths:
             ids = (
                 service_id
                 for name in ((only,) if only else catalog.names())
-                # A hidden service yields a placeholder, so that the loop can still
-                # pause if there are very many.
+                # A service that the client may not see yields a placeholder id, so that
+                # the paced loop below can still pause if there are very many such
+                # services.
                 for service_id in (
                     self._ids(name)
                     if may(request, Permission.DISCOVER, name)
@@ -299,14 +309,17 @@ class AgentPaths:
 
 
 def _add_definitions(checks: list[Document], owner: Registration) -> None:
-    """Fill in the ``Definition`` of the owner's named checks, which come first."""
+    """Fill in ``Definition`` for each of the owner's named checks.
+
+    These checks are at the start of ``checks``, in the same order.
+    """
     for document, check in zip(checks, owner.checks, strict=False):
         document["Definition"] = definition_of(check, owner)
 
 
 def _text(request: web.Request, document: Document) -> bytes:
     option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
-    # Copy the bytes, because each result of orjson holds at least 4 KiB.
+    # Copy the bytes, because each result of orjson occupies at least 4 KiB of memory.
     return bytes(memoryview(orjson.dumps(document, option=option)))
 
 
@@ -315,7 +328,7 @@ def _json_member(request: web.Request, key: str, document: Document) -> bytes:
 
 
 async def _joined(texts: Iterable[bytes], lane: Lane) -> list[bytes]:
-    """Return the texts in pieces, with commas between them."""
+    """Join the texts with commas, and return the result as a list of chunks."""
     pieces: list[bytes] = []
     async for part in lane.slices(texts, PIECE):
         pieces += (b",", b",".join(part))
@@ -323,7 +336,7 @@ async def _joined(texts: Iterable[bytes], lane: Lane) -> list[bytes]:
 
 
 def _wants_text(request: web.Request) -> bool:
-    """True if the client asks for the status alone."""
+    """True if the client asks for only the status, as plain text."""
     if "format" in request.query:
         return request.query["format"] == "text"
     return request.headers.get("Accept", "").startswith("text/plain")

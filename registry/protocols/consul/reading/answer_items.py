@@ -1,4 +1,8 @@
-"""The rendered, sorted items of one query's response, updated per instance. No I/O."""
+"""The serialized, sorted items of one query's response. No I/O.
+
+An item is one element of the response, such as a service or a check. When an instance
+changes, only that instance's items are updated.
+"""
 
 from bisect import bisect_left, insort
 from collections.abc import Generator, Iterable, Iterator
@@ -27,13 +31,17 @@ class _Rendered(msgspec.Struct, gc=False):
     created: int
     modified: int
     text: bytes = b""
-    # How many instances add this item.
+    # The number of instances that contribute this item to the response.
     count: int = 0
 
 
 class AnswerItems:
-    """Invariant: ``_order`` holds the keys of ``_items``, sorted, and the counts in
-    ``_items`` are those of ``_of_instance``.
+    """The items of one response, and which instance contributed each item.
+
+    Invariants:
+
+    1. ``_order`` holds the keys of ``_items``, sorted.
+    2. An item's ``count`` is the number of times that it appears in ``_of_instance``.
     """
 
     def __init__(self, query: Query) -> None:
@@ -41,28 +49,36 @@ class AnswerItems:
         self._items: dict[Identity, _Rendered] = {}
         self._order: list[Identity] = []
         self._of_instance: dict[InstanceKey, tuple[Identity, ...]] = {}
-        # The outputs of the named checks of each shown instance, as they were rendered.
+        # For each instance in the response: the outputs of its named checks at the time
+        # when the instance was serialized.
         self.outputs: dict[InstanceKey, tuple[str, ...]] = {}
-        # If the query has a last resort: the matching healthy instances that are not
-        # ejected, and those that a circuit breaker has ejected.
+        # Used only if `query.has_last_resort`, which lists ejected instances when no
+        # other instance is left. Of the healthy instances that match the query,
+        # `_ejected` holds those that a circuit breaker has ejected, and `_callable`
+        # holds the others.
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
-        # If the listing has ``follows_instances``: each shown instance's registration.
+        # The registration of each instance in the response. Used only if the listing
+        # has ``follows_instances``.
         self._followed: dict[InstanceKey, Registration] = {}
         self._item_bytes = 0
-        # During ``put_all``: for each changed place, the digest of its previous item.
+        # Maps each changed place (sort key) to the digest of the item that was there
+        # before. None except while ``put_all`` runs.
         self._before: dict[Place, bytes | None] | None = None
         # Incremented on each change of the body.
         self.edits = 0
 
     @property
     def size_bytes(self) -> int:
-        """An estimate of the memory of the items, and of a body made of them."""
+        """The estimated memory of the items, plus a response body built from them."""
         notes = len(self._of_instance) + len(self._callable) + len(self._ejected)
         return 2 * self._item_bytes + (len(self._items) + notes) * OVERHEAD_BYTES
 
     def put(self, key: InstanceKey, entry: ServiceEntry | None) -> Iterator[None]:
-        """Set or remove an instance. Yields after each instance that it renders."""
+        """Add or update an instance, or remove it if ``entry`` is None.
+
+        Yields after each instance that it serializes, so that the caller can pause.
+        """
         if self._query.has_last_resort:
             had_choice = bool(self._callable)
             self._classify(key, entry)
@@ -93,7 +109,7 @@ class AnswerItems:
         )
 
     def shows(self, place: Place) -> bool:
-        """Return True if there is an item at this place."""
+        """Return True if the response has an item with this sort key."""
         return self._shown_at(place) is not None
 
     def texts(self) -> Iterator[tuple[Place, bytes]]:
@@ -168,7 +184,10 @@ class AnswerItems:
             self.edits += 1
 
     def _note(self, place: Place) -> None:
-        """Remember a place's digest. Call this before the items at the place change."""
+        """Remember the digest of the item that is shown at a place (sort key).
+
+        Call this before the items at that place change.
+        """
         if self._before is not None and place not in self._before:
             self._before[place] = self._shown_at(place)
 

@@ -1,10 +1,13 @@
 """Records which services Consul's clients look up, and so are likely to call.
 
-Traefik, Fabio and some templates list all services, and then read each of them. They
-are recorded as fetching everything. Otherwise they would appear to miss each job that
-starts or ends. Every Spring application watches that list too, so this rule applies
-only to clients with Go's user agent. A client that identifies itself with the caller
-header is recorded only for the services that it reads.
+Traefik, Fabio and some templates list all services, and then read each of them. We
+record such a client as fetching everything. If we recorded each name, the client would
+seem to ask for a missing service whenever a short-lived job starts or ends.
+
+Every Spring application also watches the list of all services, although it calls only a
+few. The rule above therefore applies only to clients with Go's user agent. A client
+that identifies itself with the caller header is recorded only for the services that it
+reads.
 """
 
 from collections.abc import Iterable

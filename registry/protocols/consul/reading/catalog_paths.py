@@ -43,15 +43,19 @@ from registry.replication.readiness import SILENT_AFTER_S
 from registry.routing.callers.lookups import READ, WATCH
 from registry.state.catalog.indexes import host_value
 
-# The maximum random fraction added to a wait, so that clients that connected together
-# do not all return together.
+# A blocking query waits longer than requested by a random fraction of up to this size,
+# so that clients that connected together do not all return together.
 JITTER = 1 / 16
-# How long a read that may follow its client's write waits for a read barrier.
+# How long a read waits for this replica to catch up with the leader, if the client may
+# be reading back what it has just written. See ``_may_read_back``.
 READ_BACK_WAIT_S = 1.0
 
 
 def _named(request: Request) -> Iterable[str]:
-    """Accept any text: a name that no service can have gets an empty list."""
+    """Return the service name in the path, without validating it.
+
+    An invalid name gets an empty list instead of an error.
+    """
     return (request.match_info["service_name"],)
 
 
@@ -77,8 +81,8 @@ def _may_read_back(request: Request, listing: AnswerShape) -> bool:
     """True if a read looks like the one that Terraform sends right after a write.
 
     Behind a load balancer, the read may reach a replica that lacks the write, and
-    `terraform apply` would fail. The provider neither identifies itself nor asks for a
-    consistent read.
+    `terraform apply` would fail. We have to guess, because Terraform's Consul provider
+    neither identifies itself nor asks for a consistent read.
     """
     return (
         "dc" in request.query
@@ -89,7 +93,11 @@ def _may_read_back(request: Request, listing: AnswerShape) -> bool:
 
 
 class CatalogPaths:
-    """In lists of several services, a token sees only those that it may discover."""
+    """Handles the reads under ``catalog/`` and ``health/``.
+
+    In a list of several services, a client sees only the services that its token may
+    discover.
+    """
 
     def __init__(self, context: Context, cache: QueryCache) -> None:
         self._replicas = partial(replicas, context)
@@ -112,7 +120,11 @@ class CatalogPaths:
         return routes
 
     async def _datacenters(self, request: Request) -> Answer:
-        """List the datacenters without catching up: clients use this as a ping."""
+        """List the datacenters.
+
+        This does not wait for the replica to catch up, because clients use it as a
+        ping.
+        """
         self._require_link(request)
         linked = self._catalog.failovers.datacenters()
         names = dict.fromkeys((self._datacenter, *linked))
@@ -127,13 +139,13 @@ class CatalogPaths:
     async def _read(self, listing: AnswerShape, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
         if query.is_remote and self._context.view().caught_up:
-            self._require_link(request)  # This refusal needs no leader.
+            self._require_link(request)  # Refuse now, even if there is no leader.
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
         if reads_back := _may_read_back(request, listing) and not query.is_remote:
             await self._try_barrier()
         known = await self._confirmed(request, blocking.index)
-        if query.is_remote:  # Only a replica that has caught up knows the links.
+        if query.is_remote:  # Check again: the replica may only now know the links.
             self._require_link(request)
         with self._cache.using(query, user_of(request)) as live:
             answer = await self._cache.answer(live)
@@ -165,7 +177,11 @@ class CatalogPaths:
         return reply
 
     def _remote_version(self, live: LiveQuery) -> object:
-        """Return None once the link is removed, to expire even an empty response."""
+        """Return the response's version, or None if the datacenter's link is gone.
+
+        None makes the fast path drop its cached response, even if that is an empty
+        list.
+        """
         has_link = self._catalog.failovers.has_link(live.query.datacenter)
         return live.version() if has_link else None
 
@@ -179,13 +195,22 @@ class CatalogPaths:
         return answer.body.reply_now(self._headers(answer, "stale"), is_gzip=is_gzip)
 
     def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
-        """True if ``filter`` matches no stand-in. The handler records such reads."""
+        """True if ``filter`` leaves the response empty for a service with failover.
+
+        That means that the filter matches none of the other datacenter's instances.
+        Such a response is not cached, so that the handler can record each of these
+        reads.
+        """
         if live.query.filter is None or sum(map(len, answer.body.pieces)) > len("[]\n"):
             return False
         return live.query.service in self._catalog.failovers.entries
 
     def _of_node(self, query: Query, request: Request) -> Query:
-        """Restrict a query to the path's node, which may come from `agent/self`."""
+        """Restrict a query to the node in the path.
+
+        The client may have taken the node's name from ``agent/self``, so the node can
+        be a replica or the client's own agent.
+        """
         node = request.match_info["node"].lower()
         if query.is_remote:
             may_be_id = bool(_NODE_ID.fullmatch(node))
@@ -211,7 +236,10 @@ class CatalogPaths:
     def _with_own_node(
         self, request: Request, live: LiveQuery, answer: QueryResult
     ) -> QueryResult:
-        """Add the client's own agent afterwards, so all clients can share one query."""
+        """Add the client's own agent to a finished list of nodes.
+
+        The agent is not part of the query, so that all clients can share one query.
+        """
         client = client_of(request, self._context.config)
         own = client.machine if client.has_own_agent else ""
         is_missing = own and not live.is_dropped and not live.shows((own,))
@@ -233,8 +261,9 @@ class CatalogPaths:
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         there = conventions.other_datacenter(request, self._datacenter)[1].lower()
-        # Only these short lists depend on the permission to register, so gateways can
-        # share all other lists.
+        # Only these two short lists show check definitions, which depend on the
+        # client's permission to register. All other lists ignore that permission, so
+        # gateways with different tokens can share them.
         is_of_node = listing is queries.ALL_CHECKS and "node" in path
         has_definitions = is_of_node or listing is queries.CHECKS
         query = Query(
@@ -255,21 +284,31 @@ class CatalogPaths:
         return self._of_node(query, request) if "node" in path else query
 
     async def _reach(self, request: Request, max_stale_s: float) -> bool:
-        """Wait until this replica may respond (I10). True if the read is consistent."""
+        """Wait until this replica is current enough to respond.
+
+        Return True if the read is consistent (linearizable). See invariant I10 in
+        docs/internals/architecture.md.
+        """
         is_too_old = max_stale_s < self._context.discovery.silent_ms() / 1000
         wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
         await self._context.reach(wanted)
         return wanted.consistent
 
     async def _try_barrier(self) -> None:
-        """Wait briefly for all acknowledged writes, but never fail the read."""
+        """Wait briefly for this replica to apply all acknowledged writes.
+
+        If that fails or takes too long, the read continues anyway.
+        """
         context = self._context
         if context.discovery.is_fresh():
             barrier = context.barriers.barrier(context.deadline_s())
             await asyncio.wait([barrier], timeout=READ_BACK_WAIT_S)
 
     async def _confirmed(self, request: Request, index: int) -> int:
-        """Catch up with a client's index. Return it, or 0 if the log never had it."""
+        """Wait until this replica has reached the index that a client sent.
+
+        Return that index, or 0 if it does not belong to this cluster's log.
+        """
         context = self._context
         if index > FIRST_INDEX:
             try:

@@ -1,16 +1,19 @@
 """The checks that Consul's clients see for an instance. No I/O.
 
-Invariant: an instance has a critical check if and only if we do not list it. Gateways
-such as Traefik rely on checks alone.
+Invariant: an instance has a critical check if and only if our own lookups leave the
+instance out. This matters because gateways such as Traefik rely on checks alone.
 
-    a named check         its result
-    maintenance           `_service_maintenance:ID`
-    its machine           the machine's checks, and `_node_maintenance`
-    no named checks       `service:ID`, which follows our status
-    any other cause       `_registry_status:ID`, while it lasts
+    what the instance has   the check that clients see
+    a named check           that check, with its result
+    maintenance             `_service_maintenance:ID`
+    a machine record        the machine's checks, and `_node_maintenance`
+    no named checks         `service:ID`, which follows the instance's status
+    another reason not      `_registry_status:ID`, while that reason lasts
+      to be listed
 
-Fabio uses an instance with any passing check, unless it sees a maintenance check. So
-`_registry_status:ID` is always accompanied by `_service_maintenance:ID`.
+Fabio uses any instance that has a passing check, unless the instance also has a
+maintenance check. To stop Fabio from using the instance, we always show
+`_service_maintenance:ID` together with `_registry_status:ID`.
 """
 
 from collections.abc import Iterable
@@ -39,7 +42,10 @@ _OF_CHECKS = (CauseKind.CHECK_FAILED, CauseKind.WAITING)
 
 
 class ShownCheck(NamedTuple):
-    """A check without its node and service, or its possibly secret headers and body."""
+    """The fields of a check that clients see, apart from its node and service.
+
+    The probe's headers and body are left out, because they may contain secrets.
+    """
 
     id: str
     name: str
@@ -61,7 +67,8 @@ def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
     for check, result in zip(registration.checks, instance.results, strict=True):
         status = _STATES[result.state]
         if entry.is_listed and status == CRITICAL:
-            status = PASSING  # The service's own report outranks its probes.
+            # The instance reported itself healthy, which overrides its probes.
+            status = PASSING
         checks.append(_shown(check.id, usual_name, status, result.output, check))
     status, cause = (PASSING if entry.is_listed else CRITICAL), cause_of(entry)
     if not checks:
@@ -104,7 +111,7 @@ def machine_checks(machine: ServiceEntry) -> list[ShownCheck]:
 
 
 def cause_of(entry: ServiceEntry) -> str:
-    """Return why an instance is listed, or why not."""
+    """Return the text that explains why an instance is or is not listed."""
     instance = entry.instance
     if entry.is_listed or instance.status is not Status.HEALTHY:
         return instance.cause

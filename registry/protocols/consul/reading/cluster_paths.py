@@ -24,7 +24,10 @@ _ALIVE, _FAILED = 1, 4
 
 
 class ClusterPaths:
-    """These handlers show no services, so they need not wait to catch up."""
+    """Handles the reads about the cluster and its members.
+
+    These reads show no services, so they do not wait for the replica to catch up.
+    """
 
     def __init__(self, context: Context) -> None:
         self._view = context.view
@@ -112,8 +115,8 @@ class ClusterPaths:
                 "role": "consul",
                 "dc": self._datacenter,
                 "segment": "",
-                # The colon precedes the revision. Nomad cannot parse the version
-                # without it.
+                # In Consul, a colon and the git revision follow the version. Nomad
+                # cannot parse the version without the colon.
                 "build": f"{CONSUL_VERSION}:",
             },
             "Status": _ALIVE if member.connected else _FAILED,

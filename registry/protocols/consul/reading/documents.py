@@ -1,7 +1,8 @@
 """Consul's JSON objects for nodes, services and checks. No I/O.
 
-``CreateIndex`` and ``ModifyIndex`` are 0, as on Consul's agent paths, so two objects
-are equal if they differ in nothing else. ``stamped`` fills in the indexes.
+The objects are built with ``CreateIndex`` and ``ModifyIndex`` set to 0, as on Consul's
+agent paths. That way, comparing two objects ignores their indexes. ``stamped`` writes
+the real indexes into the serialized JSON.
 """
 
 from functools import lru_cache
@@ -26,24 +27,28 @@ from registry.support.names.labels import labels_of
 Document = dict[str, Any]
 
 _INDEXES = {"CreateIndex": 0, "ModifyIndex": 0}
-# No string from a client can contain these bytes, because JSON escapes quotes.
+# It is safe to search and replace these bytes in serialized JSON. They cannot occur
+# inside a client's string, because JSON escapes the quotes there.
 _STAMP = b'"CreateIndex":%d,"ModifyIndex":%d'
 _NO_STAMP = _STAMP % (0, 0)
 
 
 def stamped(text: bytes, created: int, modified: int) -> bytes:
-    """Return the JSON of a document with its indexes."""
+    """Replace the zero indexes in a serialized document with the real indexes."""
     return text.replace(_NO_STAMP, _STAMP % (created, modified))
 
 
 @lru_cache(4_096)
 def node_id(name: str) -> str:
-    """Return the id of a node. Traefik needs it to tell services with one id apart."""
+    """Derive a node's UUID from its name.
+
+    Traefik uses it to distinguish services that have the same id on different nodes.
+    """
     return str(uuid5(NAMESPACE_DNS, name))
 
 
 def node(entry: ServiceEntry, datacenter: str) -> Document:
-    """Return the node of an instance, or the node that a record describes."""
+    """Return the node document for an instance or for a machine record."""
     source = entry.node
     name = annotations.node_name(source)
     address = annotations.text(source, annotations.NODE_ADDRESS) or source.host
@@ -70,7 +75,7 @@ def agent_service(registration: Registration, datacenter: str) -> Document:
 
 
 def node_service(registration: Registration) -> Document:
-    """Return a registration as the catalog shows it beside its node."""
+    """Return a registration in the format used next to a node document."""
     return {**_service(registration), "Proxy": {}, "Connect": {}, **_INDEXES}
 
 
@@ -113,12 +118,12 @@ def checks(entry: ServiceEntry) -> list[Document]:
 
 
 def node_checks(machine: ServiceEntry, node_name: str) -> list[Document]:
-    """Return the checks of a machine's record, as those of a node with this name."""
+    """Return a machine record's checks, labelled with the given node name."""
     return [_check(check, node_name, "", "", ()) for check in machine_checks(machine)]
 
 
 def all_checks(entry: ServiceEntry) -> list[Document]:
-    """Return the checks of an instance's node, and then its own."""
+    """Return the checks of an instance's node, followed by the instance's checks."""
     if not entry.machines:
         return checks(entry)
     name = annotations.node_name(entry.node)
@@ -160,7 +165,9 @@ def _service(registration: Registration) -> Document:
     meta = {key: as_text(value) for key, value in registration.metadata.items()}
     for name, text in labels_of(registration).items():
         meta.setdefault(name, text)
-    # Spring Cloud Consul reads this key. Consul's own clients get back what they wrote.
+    # Spring Cloud Consul reads this key to choose HTTPS. It is not added for services
+    # that were registered through Consul's API, whose clients expect their metadata
+    # back unchanged.
     if scheme_of(registration) == "https" and registration.protocol != "consul":
         meta.setdefault("secure", "true")
     warning = annotations.text(registration, annotations.WARNING_WEIGHT)
@@ -173,7 +180,8 @@ def _service(registration: Registration) -> Document:
         "Tags": registration.tags,
         "Address": annotations.as_spelled(registration, registration.host),
         "TaggedAddresses": tagged,
-        # Sorted, or the same registration in another order would be a change.
+        # Sorted, so that re-registering with the keys in another order does not count
+        # as a change.
         "Meta": dict(sorted(meta.items())),
         "Port": registration.port,
         **({"Ports": orjson.loads(ports)} if ports else {}),

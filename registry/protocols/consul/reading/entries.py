@@ -24,7 +24,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
     is_listed: bool
     # The index of the service's last change.
     index: int
-    # The records of machines that apply to the instance.
+    # The entries of the machine records that apply to the instance.
     machines: tuple[ServiceEntry, ...] = ()
 
     @property
@@ -34,7 +34,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def node(self) -> Registration:
-        """The record that describes the node, or else the registration itself."""
+        """The source of the node's fields: its machine record, or else this service."""
         registration = self.instance.registration
         if not self.machines:
             return registration
@@ -59,7 +59,11 @@ def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
 
 
 def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
-    """Return the entry of a live registration, as if it were its instance's newest."""
+    """Return the entry for a live registration.
+
+    Several registrations can share one instance, which normally shows only the newest.
+    The entry is built as if this registration were the newest.
+    """
     key, service_id = instance_key(registration), registration.service_id
     instance, slot = catalog.instance_at(key), catalog.instances.slot_of(registration)
     assert instance is not None
@@ -93,7 +97,10 @@ def machine_entry(catalog: Catalog, record: Instance) -> ServiceEntry:
 
 
 def agent_entry(name: str, address: str) -> ServiceEntry:
-    """Return the node of an agent as a record, which applies to no service."""
+    """Return an entry that represents an agent's node.
+
+    It holds a synthetic machine record that applies to no service.
+    """
     record = Registration(
         NO_SERVICE,
         address,
@@ -110,7 +117,7 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 
 
 def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
-    """Yield the instances and records that may be shown on a node.
+    """Yield the keys of the instances and machine records that may be on a node.
 
     The caller may await while iterating, but may then miss keys that change meanwhile.
     """

@@ -1,28 +1,32 @@
-"""One query whose response follows the catalog, with its index and its watchers.
+"""One query whose response is kept up to date as the catalog changes.
 
+The query also keeps the response's index, and wakes its watchers (blocked requests).
 The index is a Raft index, so it means the same on every replica.
 
 1. A response with index i guarantees that the response was the same at every index from
    i until now.
-2. A query receives each change with a snapshot of the instance, and compares the
-   result. So it knows the last index at which its response changed, even if a later
-   change undid that.
-3. For the time before it was loaded, a query knows only the last change of any service
-   that it covers: its ``ceiling``. It starts with that index, which may be too high. A
-   client then gets one needless response, but never misses a change. The last removal
-   of any service also counts, because that service may have been another spelling of
-   the name. Nodes have no index, so a query that shows nodes uses the catalog's index
-   as its ceiling. These two rules apply only from schema 9 on, because replicas of
-   0.2.0 must compute the same ceilings.
-4. The ceiling at a Raft index is the same on every replica, and no response has a
-   higher index. So a client that sends a higher index got it from another cluster.
+2. A query receives each change with a snapshot of the instance, and compares its
+   response before and after the change. It therefore knows the last index at which the
+   response changed, even if a later change undid that change.
+3. A query does not know when its response last changed before the query was loaded. It
+   knows only an upper bound, its ``ceiling``: the index of the last change of any
+   service that it covers. A new query uses the ceiling as its index. If that is too
+   high, a client gets one needless response, but it never misses a change. From schema
+   9 on, two more rules raise the ceiling. First, the last removal of any service
+   counts, because that service's name may have been the queried name in another letter
+   case. Second, a query that shows nodes uses the catalog's index, because nodes have
+   no index of their own. Before schema 9, these two rules are off, because replicas of
+   release 0.2.0 must compute the same ceilings.
+4. The ceiling at a given Raft index is the same on every replica, and no response has
+   an index above the ceiling. A client that sends a higher index must have got that
+   index from another cluster.
 
-A client with index j may wait if ``index <= j <= ceiling``: by rule 1, its response and
-ours both equal the response at j.
+A client that sends index j may block if ``index <= j <= ceiling``. By rule 1, the
+response that the client has and our current response both equal the response at j.
 
-A rejected alternative is to compare responses when a client asks. After the changes A,
-B, A, this replica would see no change, and would block a client that got B from another
-replica.
+We rejected the alternative of comparing responses only when a client asks. If the
+response went from A to B and back to A, this replica would see no change, and would
+block a client that got B from another replica.
 """
 
 import asyncio
@@ -50,19 +54,21 @@ from registry.support.names.remote_names import datacenter_of
 FIRST_INDEX = 1
 # If more changes than this are waiting to be applied, the query is reloaded instead.
 MAX_PENDING = 50_000
-# Items in one piece of a body.
+# A response body is built in chunks, each with this many items.
 PIECE = 250
 # A new output of a passing check wakes no watcher, so a query looks for new outputs
-# only when it is read. Above FEW_INSTANCES, it looks at most once per OUTPUTS_EACH_S.
+# only when it is read. A query with more than FEW_INSTANCES instances looks for them at
+# most once every OUTPUTS_EACH_S seconds.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
-# How many requests to wake per iteration of the event loop. They run in the next
-# iteration, where the pacer cannot measure their time.
+# The most requests to wake per iteration of the event loop. Woken requests run in the
+# next iteration, where the pacer cannot measure or limit the time that they take.
 MAX_WOKEN = 200
 _NO_BODY = SharedBody(())
 
 Change = tuple[InstanceKey, ServiceEntry | None]
-# Work in small steps. Yielding True ends this iteration of the event loop.
+# A generator that works in small steps. It yields True when the caller should give
+# control back to the event loop.
 Steps = Iterator[bool | None]
 
 
@@ -76,7 +82,11 @@ class QueryResult:
 
 
 class LiveQuery:
-    """A query is passive: its owner calls ``step`` while ``has_work`` is true."""
+    """Keeps the response of one query up to date.
+
+    It runs no task of its own: the ``QueryCache`` calls ``step`` while ``has_work`` is
+    true.
+    """
 
     def __init__(
         self,
@@ -106,8 +116,9 @@ class LiveQuery:
         self._body = _NO_BODY
         # The value of ``_items.edits`` when the body was built.
         self._body_of = -1
-        # When the query last looked for new check outputs, whether an output may have
-        # changed since then, and whether the next reader must get the new outputs.
+        # These three fields hold: when the query last looked for new check outputs;
+        # whether an output may have changed since then; and whether the outputs must be
+        # refreshed before the next response.
         self._outputs_at_s = 0.0
         self.has_new_outputs = False
         self._are_outputs_due = False
@@ -115,14 +126,16 @@ class LiveQuery:
         self._woken_at = 0
         # A sentinel that is replaced on each change, and serves as the version.
         self._revision: object = object()
-        # Set by ``version`` and cleared by the owner, to detect unused queries.
+        # Set by ``version`` and cleared by the cache, to detect unused queries.
         self.was_read = False
         self.is_loaded = False
         # True once the cache has dropped this query, which then gets no more changes.
         self.is_dropped = False
-        # Each reader gets a response that includes all changes made before it arrived.
+        # The requests that wait for the response. Each gets a response that includes
+        # all changes made before the request arrived.
         self.readers: dict[asyncio.Future[QueryResult], None] = {}
-        # Each watcher is woken when the query's index is beyond the watcher's.
+        # Maps each blocked request to the index that its client sent. The request is
+        # woken when the query's index exceeds that index.
         self.watchers: dict[asyncio.Future[None], int] = {}
 
     @property
@@ -137,7 +150,10 @@ class LiveQuery:
         return bool(self._round is not None or is_behind or self.readers)
 
     def version(self) -> object:
-        """Return a value that changes with the response, or None once dropped."""
+        """Return a value that changes whenever the response may have changed.
+
+        Return None once the query has been dropped from the cache.
+        """
         self.was_read = True
         if self.has_new_outputs:
             self._look_at_outputs()
@@ -155,14 +171,15 @@ class LiveQuery:
         return self._index > index
 
     def shows(self, place: Place) -> bool:
-        """Return True if the response has an item at this place."""
+        """Return True if the response has an item with this sort key."""
         return self._items.shows(place)
 
     def note(self, index: int, changes: Sequence[Change]) -> None:
         """Queue the changes of one log entry, to be applied later."""
         self._ceiling, self._revision = max(self._ceiling, index), object()
         self._pending.append((index, changes))
-        # The changes hold the current outputs, which may be outdated when shown.
+        # The queued changes contain the check outputs as of now. Those may be outdated
+        # by the time the changes are applied.
         self.has_new_outputs = True
         self._pending_count += len(changes)
         if self._pending_count > MAX_PENDING:
@@ -208,7 +225,11 @@ class LiveQuery:
         yield from self._wake()
 
     def _load(self) -> Steps:
-        """Read the catalog. If it changes meanwhile, the pending changes fix that."""
+        """Load the response from the catalog, in steps.
+
+        If the catalog changes between steps, the changes are queued and applied
+        afterwards.
+        """
         catalog = self._catalog
         self._items, self._body_of = AnswerItems(self.query), -1
         self._outputs_at_s = self._clock.now_s()
@@ -275,7 +296,7 @@ class LiveQuery:
         self._are_outputs_due = False
         catalog, outputs = self._catalog, self._items.outputs
         for key in list(outputs):
-            if self._pending:  # The catalog is ahead of the items.
+            if self._pending:  # Queued changes must be applied first.
                 self._are_outputs_due = True
                 return
             entry = entry_at(catalog, key)

@@ -53,7 +53,11 @@ def duration_s(request: Request, option: str) -> float:
 
 
 def is_consistent(request: Request) -> bool:
-    """Read ``consistent``. ``stale`` and ``cached`` ask for what we do by default."""
+    """Return True if the query has ``consistent``. Raises InvalidField.
+
+    ``stale`` and ``cached`` conflict with it. On their own they have no effect, because
+    such reads are our default.
+    """
     query = request.query
     if "consistent" not in query:
         return False
@@ -80,7 +84,7 @@ def tags(request: Request) -> frozenset[str]:
 
 
 def node_meta(request: Request) -> frozenset[tuple[str, str]]:
-    """Read the pairs ``key:value``."""
+    """Read the option ``node-meta``, whose values have the form ``key:value``."""
     pairs = (p.partition(":") for p in request.query.getall("node-meta", ()) if p)
     return frozenset((key, value) for key, _, value in pairs)
 
@@ -105,7 +109,8 @@ def registrable(request: Request) -> tuple[str, ...]:
     """Return the names and prefixes that the client may register.
 
     If the path names a service, return only the patterns that match it in any letter
-    case. That way, all other clients still share one cached response.
+    case. The result is part of the cache key, so all clients that may not register the
+    service then share one cached response.
     """
     patterns = Permissions(request).services()
     if name := request.match_info.get("service_name", "").lower():

@@ -1,8 +1,8 @@
 """What each catalog endpoint shows of one instance, and how its body is laid out.
 
-A response is a sorted set of items, to which each instance contributes some. So a
-change of one instance can be applied to a response without looking at the other
-instances. This module does no I/O.
+A response is a sorted set of items, such as services or checks. Each instance
+contributes its items independently. When one instance changes, the response can
+therefore be updated without looking at the other instances. This module does no I/O.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -27,16 +27,18 @@ from registry.state.catalog.instances.name_claims import barred_by
 from registry.support.names.prefix_patterns import matches
 from registry.support.names.remote_names import remote_name
 
-# An item's sort key in the response. If several items share a place, only one is shown.
+# An item's sort key in the response, called its place. If several items have the same
+# place, only one of them is shown.
 Place = tuple[str, ...]
-# An item without a document is rendered from its place alone.
+# An item's place and its JSON document. If the document is None, the item's text is
+# built from the strings in its place.
 Item = tuple[Place, Document | None]
 Texts = Iterable[tuple[Place, bytes]]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class AnswerShape:
-    """One kind of response."""
+    """Describes one kind of response: which items it has, and how they are joined."""
 
     items: Callable[[Query, ServiceEntry], list[Item]]
     # Yields the parts of the body.
@@ -45,7 +47,8 @@ class AnswerShape:
     fields: selectors.Fields
     # True if machine records add items too, even for machines without instances.
     has_machines: bool = False
-    # If items have the same place, that of the entry with the lowest rank is shown.
+    # Ranks an entry. If several entries have an item with the same sort key, the item
+    # of the entry with the lowest rank is shown.
     rank: Callable[[ServiceEntry], int] = lambda _: 0
     # True if the index rises whenever an instance is added, changed or removed, even if
     # the body stays the same. Clients use that as the signal to reread the services.
@@ -55,14 +58,14 @@ class AnswerShape:
 class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     """Everything that determines the body of a response. Equal queries share one body.
 
-    Each read uses it several times as a key of the cache, hence the cached hash.
+    The hash is cached, because each read uses its query several times as a cache key.
     """
 
     listing: AnswerShape
     datacenter: str
     # Empty for all services.
     service: str = ""
-    # These two are in lower case, as Consul ignores the case.
+    # `node` and `tags` are in lower case, because Consul ignores their case.
     node: str = ""
     tags: frozenset[str] = frozenset()
     node_meta: frozenset[tuple[str, str]] = frozenset()
@@ -73,7 +76,8 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     is_pretty: bool = False
     # The names and prefixes of the services that the client may see, or None for all.
     readable: tuple[str, ...] | None = None
-    # Likewise for the services that it may register, if a ``Definition`` is shown.
+    # The names and prefixes of the services that the client may register. Set only for
+    # responses that can show a check's ``Definition``.
     registrable: tuple[str, ...] = ()
     # The names and addresses of nodes that are listed even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
@@ -81,19 +85,26 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     replica: tuple[str, str] | None = None
     # True if ``node`` may be the ID of a node.
     is_by_id: bool = False
-    # True if ``datacenter`` is a linked one, and not ours.
+    # True if ``datacenter`` is a linked datacenter instead of our own.
     is_remote: bool = False
 
     @property
     def stored_name(self) -> str:
-        """The catalog's name for ``service``. For all services, `@west` or empty."""
+        """The name under which the catalog stores ``service``.
+
+        If the query covers all services, this is empty, or ``@west`` for a linked
+        datacenter named west.
+        """
         if self.is_remote:
             return remote_name(self.service, self.datacenter)
         return self.service
 
     @property
     def only_node(self) -> str:
-        """The one node to which the query is limited, or empty if that is not known."""
+        """The node to which the query is limited, if its name alone identifies it.
+
+        Otherwise empty.
+        """
         return "" if self.replica or self.is_by_id or self.is_remote else self.node
 
     def may_see(self, name: str) -> bool:
@@ -105,7 +116,10 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         return Grant("", {Permission.DISCOVER: self.readable or ()})
 
     def defined(self, checks: list[Document], entry: ServiceEntry) -> list[Document]:
-        """Fill in each stored ``Definition``, if the client may register the entry."""
+        """Add the stored ``Definition`` to each of an entry's checks.
+
+        Definitions are added only if the client may register the entry's service.
+        """
         owner, services = entry.instance.registration, self.registrable
         if services and (
             is_within(owner, services)
@@ -119,9 +133,9 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     def selects(self, entry: ServiceEntry) -> bool:
         """True if the permissions and all options except ``filter`` allow an entry.
 
-        A machine's record is shown on its own only to clients that may discover all
-        services that it applies to. Other clients see it only with the instances that
-        they may discover.
+        A machine record is shown on its own only to clients that may discover all the
+        services that the record applies to. Other clients see the machine only as the
+        node of an instance that they may discover.
         """
         registration = entry.instance.registration
         if self.node and not self._is_on_node(entry):
@@ -155,12 +169,16 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @cached_property
     def has_last_resort(self) -> bool:
-        """True if only part of a service is wanted: see ``ServiceView.listed_of``."""
+        """True if ejected instances are listed when no other matching instance is left.
+
+        This applies to health queries that select only some of a service's instances.
+        See ``ServiceView.listed_of``.
+        """
         is_part = self.tags or self.node_meta or self._filters_instances
         return self.listing is HEALTH_SERVICE and bool(is_part)
 
     def is_candidate(self, entry: ServiceEntry) -> bool:
-        """Return True if the client would call this instance, were it healthy."""
+        """Return True if the query would list this instance if it were healthy."""
         return self.selects(entry) and (
             not self._filters_instances
             or self.matches(documents.service_health(entry, self.datacenter))
@@ -178,13 +196,16 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
             for place, document in items:
                 if document and document.get("Node", name).lower() != self.node:
                     document["Node"] = name
-                    if not place:  # The node itself.
+                    if not place:  # An empty place marks the node's own document.
                         document["ID"] = documents.node_id(name)
         return items
 
 
 def _place(registration: Registration) -> Place:
-    """Consul sorts by node and id. The rest makes the place unique."""
+    """Return the sort key of a registration.
+
+    Consul sorts by node and id. Our ``service_id`` is added to make the key unique.
+    """
     return (
         annotations.node_name(registration),
         annotations.consul_id(registration),
@@ -228,7 +249,11 @@ def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _all_checks(query: Query, entry: ServiceEntry) -> list[Item]:
-    """Return the node's checks too. Their places are equal for all its instances."""
+    """Return the checks of an entry and the checks of its node.
+
+    A node's check has the same sort key for every instance on that node, so it appears
+    only once in the response.
+    """
     name = annotations.node_name(entry.node)
     items: list[Item] = [
         ((name, "", check["CheckID"], machine.instance.registration.service_id), check)
@@ -254,7 +279,11 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _node_rank(entry: ServiceEntry) -> int:
-    """Rank a node's sources, so a narrow token cannot override a registered node."""
+    """Rank the entries that describe the same node. The lowest rank is shown.
+
+    A node that was registered with permissions for all services ranks first, so that a
+    token with fewer permissions cannot override the node's data.
+    """
     source = entry.node
     if not source.is_machine:
         return 2
@@ -308,7 +337,8 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
     yield b'{"Node":' + first[1] + b',"Services":{'
     last = None
     for (consul_id, service_id), text in rest:
-        # Several clients or tokens may have one id on a node. Our ids tell them apart.
+        # Several clients or tokens may have registered the same id on one node. The
+        # duplicates are listed under our own unique `service_id`.
         key = service_id if consul_id == last else consul_id
         yield (b"" if last is None else b",") + orjson.dumps(key) + b":" + text
         last = consul_id

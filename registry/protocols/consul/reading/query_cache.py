@@ -1,7 +1,8 @@
 """Passes changes to the live queries, schedules them, and limits their number and size.
 
-A change costs nothing while no query covers its service. Otherwise it is queued
-immediately, and a paced task renders it later.
+A change in the catalog costs nothing if no query covers the changed service. Otherwise
+the change is queued immediately, and a background task applies it to the responses
+later, in small steps.
 """
 
 import asyncio
@@ -28,19 +29,24 @@ from registry.support.names.remote_names import datacenter_of, is_remote, link_n
 
 # The maximum number of services that one name matches when letter case is ignored.
 MAX_SPELLINGS = 100
-# If a log entry changes more instances, their queries are loaded again, in paced steps.
+# If a log entry changes more instances than this, the affected queries are reloaded in
+# small steps instead of receiving each change.
 MAX_NOTED = 2_000
 
 ANSWER_WITHIN_S = 30.0
-# Longer than the longest blocking query, which a client may spend at another replica.
+# A query is dropped after it has been unused for this long. This exceeds the longest
+# blocking query, because a client may spend that time at another replica and then come
+# back.
 UNUSED_S = 660.0
 SWEEP_EACH_S = 30.0
-# A query up to this size is answered even if the memory for queries is used up.
+# A query whose response is at most this large is served even if the cache's memory
+# limit is reached.
 SMALL_BYTES = 16 * 1024
 # The approximate memory of a query, excluding its response.
 QUERY_BYTES = 4_500
 
-# The subject of a query: a service, a link or a node, in lower case.
+# What a query is about, in lower case: (service or link, node). Either part may be
+# empty.
 _Scope = tuple[str, str]
 _ALL: _Scope = ("", "")
 
@@ -49,13 +55,13 @@ _ALL: _Scope = ("", "")
 class Bounds:
     """The cache's limits.
 
-    At a limit, unused queries are evicted. If that is not enough, the new queries of
-    the user who holds the most are refused first.
+    At a limit, unused queries are evicted. If that is not enough, new queries are
+    refused, starting with the user who has the most queries in the cache.
     """
 
     queries: int = 20_000
-    # The limit for one service name, one node or all services. Queries of the same
-    # scope all receive the same changes.
+    # The most queries for one scope: one service name, one node, or all services. Each
+    # change must be passed to every query of its scope.
     of_scope: int = 1_000
     size_bytes: int = 256 * 1024**2
 
@@ -73,13 +79,14 @@ class CoveredServices:
     def of(self, query: Query) -> tuple[str, ...] | None:
         """Return the services that a query covers, or None for all.
 
-        These are the visible services with its name, in any letter case. Before schema
-        9 the exact name hides the others, as it does at replicas of 0.2.0.
+        These are the services that have the queried name in any letter case, and that
+        the client may see. Before schema 9, if a service has exactly that name, only
+        that service is covered, as on replicas of release 0.2.0.
         """
         name = query.stored_name
         if not query.service:
             return None
-        if is_remote(query.service):  # Consul's clients name a datacenter by `dc`.
+        if is_remote(query.service):  # Consul's clients must use `?dc=` instead.
             return ()
         if (
             not self._catalog.rules.consul_merged_reads
@@ -90,7 +97,9 @@ class CoveredServices:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
         others = [one for one in self._spellings.of(name.lower()) if one != name]
-        # Blocked services are covered too, because a block changes the response.
+        # Services that are blocked from this name (another service had it first) are
+        # sorted last. They stay in the list, because the start or end of a block
+        # changes the response.
         others.sort(key=self._catalog.senior_of)
         return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
@@ -108,8 +117,11 @@ class CoveredServices:
 class QueryCache(Listener):
     """Keeps the responses of the live queries up to date with the catalog.
 
-    Invariant: each query of ``_queries`` is in ``_scopes``, under its scope. Each
-    instance or record that a query of a node has loaded is in ``_node_of``.
+    Invariants:
+
+    1. Each query in ``_queries`` is also in ``_scopes``, under its scope.
+    2. If a query for one node has loaded an instance or a machine record, ``_node_of``
+       has an entry for that instance or record.
     """
 
     def __init__(
@@ -121,9 +133,10 @@ class QueryCache(Listener):
         self._bounds = bounds or Bounds()
         self.covered = CoveredServices(catalog)
         self._scopes: dict[_Scope, dict[Query, LiveQuery]] = {}
-        # The nodes that have a scope.
+        # The nodes for which at least one query exists.
         self._nodes: set[str] = set()
-        # Each instance's node. The catalog cannot tell the old node after a change.
+        # Maps an instance to its node. After an instance moves, the catalog no longer
+        # knows the old node, whose queries must be updated too.
         self._node_of: dict[InstanceKey, str] = {}
         # The index of the last change of any service; None until a query needs it.
         self._changed_at: int | None = None
@@ -131,7 +144,8 @@ class QueryCache(Listener):
         self._queries = Cache(
             self._bounds.size_bytes, on_drop=self._dropped, extra_bytes=QUERY_BYTES
         )
-        # A query is charged to the user that asked for it first.
+        # The number and size of each user's queries, for the limits. A shared query is
+        # charged to the user that asked for it first.
         self._held: Holdings[Query] = Holdings()
         self._held_bytes: Holdings[Query] = Holdings()
         # The queries with work to do. They take turns.
@@ -142,7 +156,10 @@ class QueryCache(Listener):
         return len(self._queries)
 
     def using(self, query: Query, user: str = "") -> AbstractContextManager[LiveQuery]:
-        """Keep a query alive while the block lasts. Raises Overloaded."""
+        """Return a context manager that provides a query and keeps it in the cache.
+
+        Raises Overloaded.
+        """
         live = self._queries.get(query) or self._add(query, user)
         return self._queries.using(live.query, self._clock.now_s)
 
@@ -166,7 +183,10 @@ class QueryCache(Listener):
             live.readers.pop(reader, None)
 
     def answer_now(self, live: LiveQuery) -> QueryResult | None:
-        """Like ``answer``, but return None if it must wait or the query is dropped."""
+        """Like ``answer``, but never wait.
+
+        Return None if the result is not ready, or if the query was dropped.
+        """
         if live.is_dropped:
             return None
         with self.using(live.query):
@@ -185,7 +205,7 @@ class QueryCache(Listener):
         return reader
 
     def change(self, live: LiveQuery, index: int) -> asyncio.Future[None]:
-        """Return a future that is done once a query's index is beyond this one."""
+        """Return a future that completes once the query's index exceeds ``index``."""
         watcher: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if live.has_passed(index) or live.is_dropped:
             watcher.set_result(None)
@@ -213,8 +233,8 @@ class QueryCache(Listener):
         by_scope: dict[_Scope, list[Change]] = {}
         for key in keys:
             heard = self._scopes_of(key)
-            # The service's index does not move if only the drain of an absent instance
-            # changed.
+            # Skip a change that did not advance the service's index. That happens when
+            # a drain changes for an instance that is not registered.
             if heard and (is_machine(key) or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
@@ -225,7 +245,7 @@ class QueryCache(Listener):
 
     def _reload_for(self, keys: list[InstanceKey]) -> None:
         """Reload the queries that these changes may affect."""
-        if self._nodes:  # Queries for nodes need the node of every single instance.
+        if self._nodes:  # To find the affected node queries, look at every instance.
             scopes = {scope for key in keys for scope in self._scopes_of(key)}
         else:
             one_of_each = {key[0]: key for key in keys}.values()
@@ -249,7 +269,7 @@ class QueryCache(Listener):
                 live.has_new_outputs = True
 
     def _scopes_of(self, key: InstanceKey) -> list[_Scope]:
-        """Return the scopes with a query that an instance or a record may concern."""
+        """Return the scopes of the queries that a change of ``key`` may affect."""
         concerned = {(key[0].lower(), "")}
         if is_remote(key[0]):
             concerned.add((link_name(datacenter_of(key[0])), ""))
@@ -272,7 +292,7 @@ class QueryCache(Listener):
 
     def _last_change(self) -> int:
         if self._changed_at is None:
-            # The empty name has the index of the last removal.
+            # The catalog keeps the index of the last removal under the empty name.
             names = ("", *self._catalog.names())
             self._changed_at = max(map(self._catalog.service_index, names))
         return self._changed_at
@@ -304,7 +324,8 @@ class QueryCache(Listener):
     async def sweep(self) -> None:
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
-        # The fast path asks only for a query's version, which counts as a use here.
+        # The fast path only calls `version`, which sets `was_read`. Mark those queries
+        # as recently used, so that they are not dropped.
         read = [live for live in self._queries.values() if live.was_read]
         async for live in self._lane.paced(read):
             if not live.is_dropped:
@@ -397,7 +418,11 @@ class QueryCache(Listener):
                 await self._lane.pause()
 
     def _work_on(self, live: LiveQuery, has_time: Callable[[], bool]) -> bool:
-        """Run at least one step. True if woken requests need the event loop next."""
+        """Run a query's steps while there is time, but at least one step.
+
+        Return True if many requests were woken, so the caller should yield to the event
+        loop.
+        """
         before, has_woken_many = live.size_bytes, False
         is_new = not (live.is_loaded or live.watchers)
         try:

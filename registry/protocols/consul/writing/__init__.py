@@ -1,13 +1,17 @@
 """The PUT paths of Consul's API.
 
-endpoints -> services, checks (bodies, read with document) -> *_writes -> writer
-                                                                 |
-                  look_ups, ids (which registration is meant), changes (the result)
+A request passes through these modules:
 
-service_writes, check_writes and node_writes have one job each, and entry_writes
-combines them. Their functions take the request's Writer, which calls the Registrar.
+    endpoints          the handlers
+    services, checks   translate the body, which ``document`` parses
+    *_writes           carry out the write, with the help of:
+      lookups, ids       which registration the client means
+      changes, nodes     the new version of a registration, or of a node's record
+    writer             calls the ``Registrar``
 
-Before a body is translated, spelling checks it for mistyped keys. Afterwards, each
-field that was not read gets a warning. The module changes builds the new version of a
-registration, and the module nodes does the same for a node's record.
+``service_writes``, ``check_writes`` and ``node_writes`` write services, checks and
+nodes. ``entry_writes`` combines the three for ``catalog/register``.
+
+Before a body is translated, the module ``spelling`` checks it for mistyped keys. After
+the translation, each field that was not read causes a warning.
 """

@@ -1,7 +1,8 @@
 """Computes the new registration when a client re-registers or changes a check.
 
-Each request names the generation that it was made from, so the log refuses the request
-if another write came in between (compare-and-set).
+Each request carries the generation (version) of the registration that it is based on.
+The request is refused if another write has changed the registration since then
+(compare-and-set).
 """
 
 from collections.abc import Iterable, Sequence
@@ -32,7 +33,8 @@ from registry.support.names.addresses import canonical_host
 from registry.support.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.wire.fields import invalid
 
-# Enough for the machines of a rolling move that have not stopped yet.
+# How many previous owners of an id are remembered, by client address. When a service
+# moves from machine to machine, this covers the old machines that have not stopped yet.
 MAX_FORMER_ORIGINS = 8
 # For a node without an IP address, `registry import` uses a client address with this
 # prefix (RFC 6666).
@@ -49,11 +51,12 @@ _OF_CLIENTS = (annotations.ORIGIN, annotations.FORMER_ORIGINS)
 
 
 class Former(msgspec.Struct, frozen=True):
-    """The registration that is replaced, and its instance."""
+    """The existing registration that a request replaces, and its instance."""
 
     registration: Registration
     slot: Slot
-    # True if the service holds elections. Reads then hide a stored tag `leader`.
+    # True if the service holds leader elections. Reads then hide a `leader` tag that
+    # the client registered itself.
     has_election: bool = False
 
 
@@ -119,7 +122,7 @@ def moved(former: Former, host: str) -> RegistrationRequest:
 
 
 def repeating(before: Registration) -> RegistrationRequest:
-    """Return the request that describes a registration, or a record, as it is."""
+    """Return a request that would store an existing registration unchanged."""
     return RegistrationRequest(
         *description_of(before),
         service_id=before.service_id,
@@ -140,9 +143,10 @@ def with_statuses(
 ) -> tuple[NamedCheck, ...]:
     """Like ``merged``, for the status-only checks of ``catalog/register``.
 
-    Such a check never replaces a check with a TTL or a probe. A new status alone
-    changes nothing here: the writer reports it afterwards. A check without a
-    ``Definition`` keeps the former one, because most reads leave that out.
+    Such a check never replaces a check that has a TTL or a probe. If only the status is
+    new, the check stays as it is, and the caller reports the status afterwards. A check
+    that is sent without a ``Definition`` keeps its stored definition, because most
+    reads leave the definition out, and clients write back what they have read.
     """
     by_id = {check.id: check for check in former}
     for check in new:
@@ -157,18 +161,22 @@ def with_statuses(
 
 
 def is_same(request: RegistrationRequest, before: Registration) -> bool:
-    """True if a request describes the registration as it is."""
+    """True if a request would leave the registration unchanged."""
     stored = replace(request, host=canonical_host(request.host), origin=before.origin)
     return bool(description_of(stored) == description_of(before))
 
 
 def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> RegistrationRequest:
-    """Set the fields of schema 9 as the log will store them."""
+    """Set or clear the fields added in schema 9, depending on the active schema.
+
+    The request then matches what the catalog will store.
+    """
     if not rules.separate_instances:
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
         request = replace(request, annotations=tuple(pairs))
         return replace(request, is_separate=False, shares_address=False, machine=())
-    # It was registered through the native API, and Consul's API only changes it.
+    # Without annotations, the service was registered through the native API, and
+    # Consul's API is only changing it. Leave its fields as they are.
     if not request.annotations:
         return request
     machine = annotations.machine_of(request) or request.machine
@@ -184,10 +192,11 @@ def _other_origins(holder: Registration, client: Client) -> str:
 def _kept_checks(
     before: Registration, request: RegistrationRequest
 ) -> list[NamedCheck]:
-    """Return the checks that survive re-registration. A new address drops probes.
+    """Return the existing checks that survive a re-registration.
 
-    If a service replaces a copy that `registry import` made, all the copy's checks are
-    dropped, because no client would report them.
+    If the service's address has changed, probed checks are dropped. If the service
+    replaces a copy that `registry import` made, all the copy's checks are dropped,
+    because no client would report their results.
     """
     if COPY_MARK in before.metadata and COPY_MARK not in request.metadata:
         return []
@@ -196,7 +205,11 @@ def _kept_checks(
 
 
 def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedCheck]:
-    """Drop ``service:ID`` if it became ``service:ID:1``: no client would report it."""
+    """Drop the kept checks whose default id has changed.
+
+    For example, ``service:ID`` becomes ``service:ID:1`` when a second check is added.
+    No client would report results for the old id.
+    """
     new_ids = {check.id for check in service.request.checks}
     if not new_ids:
         return kept
@@ -210,7 +223,10 @@ def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedChec
 def _written_back(
     request: RegistrationRequest, before: Registration
 ) -> RegistrationRequest:
-    """Keep a service's origins, lease and probe when a catalog write changes it."""
+    """Keep the fields of a service that ``catalog/register`` cannot express.
+
+    These are the service's node annotations, client addresses, lease and probe.
+    """
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS + _OF_NODE]
     is_same_host = canonical_host(before.host) == canonical_host(request.host)
@@ -229,7 +245,11 @@ def _written_back(
 
 
 def _tags_written_back(sent: tuple[str, ...], before: Registration) -> tuple[str, ...]:
-    """Return the tags to store, keeping the stored `leader` tag, not the election's."""
+    """Return the tags to store when a client writes back the tags that it has read.
+
+    Reads add or hide the tag ``leader`` according to the election. So ignore that tag
+    in ``sent``, and keep it only if it was stored before.
+    """
     others = without_leader_tag(sent)
     if others == without_leader_tag(before.tags):
         return before.tags
@@ -247,14 +267,19 @@ def _goes_by_results(request: RegistrationRequest) -> bool:
 
 
 def _first_status(request: RegistrationRequest, former: Former | None) -> Status:
-    """Return the initial status. A healthy instance stays healthy in any case."""
+    """Return the initial status for a registration request.
+
+    An instance that is already healthy stays healthy, whatever this returns.
+    """
     if not request.is_probed:
         return Status.HEALTHY
-    # A shared instance that becomes separate has no results of its own to keep.
+    # If the registration used to share its instance with other registrations, it has no
+    # check results of its own to keep.
     was_shared = former is not None and not former.registration.is_separate
     if _goes_by_results(request) and not was_shared:
         return Status.STARTING
-    # A check's ``Status`` is only its initial state. It must not undo a probe's result.
+    # The ``Status`` that a client sends for a check is only the check's initial state.
+    # It must not make an instance healthy whose probe has failed.
     if (
         former is not None
         and former.slot.status is not Status.HEALTHY
@@ -269,8 +294,8 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
 def _same_status(request: RegistrationRequest, former: Former) -> Status:
     """Return the initial status that keeps the instance's current status.
 
-    An instance that loses its last probe becomes healthy, because nothing could end a
-    failure that the probe found.
+    An instance that loses its last probe becomes healthy, because with no probe left,
+    nothing could ever clear an earlier failure.
     """
     before, slot = former.registration, former.slot
     is_reported = kind_of(slot.cause) in SAID
@@ -280,7 +305,8 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
-        return Status.STARTING  # Keep the registered value. The instance stays healthy.
+        # Keep the stored initial status. The instance stays healthy regardless.
+        return Status.STARTING
     return slot.status
 
 

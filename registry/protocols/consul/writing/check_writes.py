@@ -48,9 +48,10 @@ async def _write_checks(
 async def add_to_node(
     writer: Writer, host: str, check_at: Callable[[str], NamedCheck]
 ) -> None:
-    """Add a check to the machine. ``check_at`` builds it for the machine's address.
+    """Add a check to the client's machine.
 
-    ``host`` is that address, if the machine has no record yet.
+    ``check_at`` takes the machine's address and builds the check. ``host`` is used as
+    that address if the machine has no record yet.
     """
     writer.permissions.permit_any()
     await writer.catch_up()
@@ -100,7 +101,7 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
     """Remove these checks from the node's record.
 
     As in Consul, a check id is unique on a node, so registering a check for a service
-    moves it there.
+    moves the check from the node to the service.
     """
 
     async def attempt() -> None:
@@ -113,7 +114,7 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
 
 
 async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> None:
-    """Remove these checks from the node's services, after the node has got them."""
+    """Remove these checks from the node's services, once they belong to the node."""
 
     async def attempt() -> None:
         for check in checks:
@@ -129,7 +130,9 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
 async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
     """Store the result of a TTL check."""
     check_id = finding.check_id
-    # Accept a replaced client's heartbeat: after a 404, it would take the id back.
+    # If another client has taken over the id, still accept a passing report from the
+    # previous client. After a 404, the previous client would register again and take
+    # the id back.
     is_pass = finding.state is CheckState.PASSING
     owner = await lookups.check_owner(
         writer, check_id, allows_replaced=is_pass, revives=True
@@ -142,7 +145,10 @@ async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
 async def set_status(
     writer: Writer, owner: Registration, finding: CheckFinding
 ) -> None:
-    """Store a catalog entry's status, unless it is unchanged or the check is probed."""
+    """Store the status that ``catalog/register`` sent for a check.
+
+    The status is ignored if it is unchanged, or if a probe decides the check's status.
+    """
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")
@@ -151,10 +157,11 @@ async def set_status(
 
 
 def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
-    """True if an entry repeats what reads show, as when a tool writes a check back.
+    """True if a catalog entry sends the status and output that the check already has.
 
-    This includes a check that is waiting for its first report. The exception is a check
-    that a catalog entry created, because the entry itself is that check's report.
+    That happens when a tool reads a check and writes it back, and it does not count as
+    a report. This holds even if the check is still waiting for its first report, unless
+    ``catalog/register`` created the check: then the entry is that first report.
     """
     results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)

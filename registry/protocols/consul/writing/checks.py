@@ -22,12 +22,13 @@ from registry.protocols.registrations.checks import MAX_TIMES
 from registry.state.catalog import limits
 from registry.support.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 
-# These are Consul's values. Its users rely on MIN_REMOVE_AFTER_S: they ask for removal
-# after a few seconds, which would end a service that is still starting.
+# These values are the same as in Consul. Consul's users rely on MIN_REMOVE_AFTER_S:
+# they often set DeregisterCriticalServiceAfter to a few seconds, which without this
+# minimum would remove a service that is still starting.
 DEFAULT_TIMEOUT_S = 10.0
 MIN_INTERVAL_S = 1.0
 MIN_REMOVE_AFTER_S = 60.0
-# HTTP's "Too Many Requests".
+# A probe that gets this HTTP status ("Too Many Requests") results in a warning.
 WARNING_STATUS = 429
 
 MAX_NAME_LENGTH = 512
@@ -155,7 +156,10 @@ def translated(definition: Document, check_id: str, address: Address) -> NamedCh
 
 
 def of_node(definition: Document, check_id: str, host: str) -> NamedCheck:
-    """Return a check of a machine. As in Consul, its failure removes nothing."""
+    """Return a check of a machine.
+
+    As in Consul, DeregisterCriticalServiceAfter has no effect on such a check.
+    """
     check = translated(definition, check_id, Address(host, 0))
     if check.remove_after_seconds:
         key = "DeregisterCriticalServiceAfter"
@@ -227,7 +231,7 @@ def _grpc(definition: Document, check: NamedCheck, address: Address) -> NamedChe
     )
 
 
-# In the order in which Consul looks for them.
+# The kinds of probe, in the order in which Consul looks for their keys.
 _PROBES = {"HTTP": _http, "TCP": _tcp, "GRPC": _grpc}
 
 

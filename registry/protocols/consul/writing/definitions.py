@@ -1,10 +1,12 @@
 """The ``Definition`` of a check in ``catalog/register``. No I/O.
 
-Such a check is never run, but Terraform reads its definition back and compares it. No
-probe needs the secrets, so they are hidden before the definition is stored.
+Such a check is never run, but Terraform reads its definition back and compares it.
+Because no probe uses the definition, its secrets are replaced with a placeholder before
+it is stored.
 
-The definition is JSON in a header of the check, like ``NamedCheck.alias``. A header
-needs no schema: older replicas store it, and never read the headers of such a check.
+The definition is stored as JSON in one of the check's HTTP headers, like
+``NamedCheck.alias``. Using a header avoids a new schema version: older replicas store
+the header, and never read the headers of a check that has no probe.
 """
 
 from collections.abc import Callable
@@ -40,7 +42,7 @@ def with_definition(check: NamedCheck, sent: Document) -> NamedCheck:
             raise sent.invalid("Definition", f"may have at most {MAX_BYTES} bytes")
         found = {key: read(definition, key) for key, read in _FIELDS.items()}
     except (InvalidField, orjson.JSONEncodeError) as error:
-        # Version 0.4.0 accepted any value.
+        # Warn instead of refusing, because release 0.4.0 accepted any value.
         sent.changed("Definition", f"is not stored: {error}")
         return check
     if not (found := {key: value for key, value in found.items() if value}):

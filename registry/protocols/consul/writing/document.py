@@ -22,7 +22,7 @@ from registry.wire import fields
 from registry.wire.fields import kind_of
 
 MAX_SHOWN_KEY_CHARS = 64
-# How many fields one warning names.
+# The most field names that one warning lists.
 NAMED_AT_ONCE = 8
 # How many spellings of keys, and how many durations, are cached.
 MAX_CACHED = 1_024
@@ -93,7 +93,8 @@ class Document:
         self._prefix = prefix
         self._sent = sent
         self._children: dict[str, list[Document]] = {}
-        # By folded key: how each field was written, and the values that are not empty.
+        # Both dicts use normalized keys (see ``_Folded``). `written` has each key as
+        # the client spelled it, and `values` has the values that are not empty.
         written: dict[str, str] = {}
         values: Fields = {}
         for key, value in sent.items():
@@ -119,11 +120,14 @@ class Document:
         return fields.invalid(self.name(key), rule)
 
     def has(self, key: str) -> bool:
-        """True if a field is there and not null, even if it is empty."""
+        """True if a field is present and not null, even if it is empty."""
         return _FOLDED[key] in self._written
 
     def has_any(self, keys: frozenset[str]) -> bool:
-        """True if any field of a ``key_set`` has a value. Faster than many ``get``s."""
+        """True if any field in ``keys`` has a value. Build ``keys`` with ``key_set``.
+
+        This is faster than calling ``get`` for each key.
+        """
         return not keys.isdisjoint(self._values)
 
     def get(self, key: str) -> object:
@@ -137,7 +141,7 @@ class Document:
             self._unread.pop(_FOLDED[key], None)
 
     def skip_if(self, key: str, value: object) -> None:
-        """Mark a field as read if it has ``value``, which applies anyway."""
+        """Mark a field as read if it equals ``value``, which we use anyway."""
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
 
@@ -164,7 +168,10 @@ class Document:
         return self._values.get(_FOLDED[key])
 
     def keys_beside(self, known: frozenset[str]) -> list[str]:
-        """Return the keys outside a ``key_set`` that have a value, as written."""
+        """Return the keys that have a value but are not in ``known``.
+
+        The keys are spelled as the client sent them.
+        """
         if known.issuperset(self._values):
             return []
         return [self._written[key] for key in self._values if key not in known]
@@ -182,7 +189,7 @@ class Document:
         return ""
 
     def strict_text(self, key: str, max_length: int) -> str:
-        """Return a printable text. Other empty values, such as 0, are refused."""
+        """Like ``text``, but refuse an empty value of another type, such as 0."""
         return fields.printable(self.as_sent(key, ""), self.name(key), max_length)
 
     def as_sent(self, key: str, default: object) -> object:
@@ -235,7 +242,7 @@ class Document:
         return _object(value, self.name(key)) if value else {}
 
     def child(self, key: str) -> Document:
-        """Return an object; an empty one if it is absent."""
+        """Return a nested object, or an empty document if it is absent."""
         if _FOLDED[key] not in self._values:
             return _EMPTY
         if key not in self._children:
@@ -262,12 +269,15 @@ class Document:
         return self._children[key]
 
 
-# Reading changes nothing in an empty document, so all requests can share it.
+# Reading an empty document does not modify it, so all requests can share this one.
 _EMPTY = Document({})
 
 
 def _has_value(value: object) -> bool:
-    """True unless empty. Go's clients send empty objects such as ``{"Expose": {}}``."""
+    """True unless a value is empty, or is an object that holds only empty values.
+
+    Go's clients send such objects, for example ``{"Expose": {}}``.
+    """
     return any(value.values()) if isinstance(value, dict) else bool(value)
 
 

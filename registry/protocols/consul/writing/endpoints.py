@@ -123,9 +123,10 @@ class Writes:
     async def _by_id(
         self, request: Request, write: Callable[[str], Awaitable[None]]
     ) -> Reply:
-        """Call ``write`` with the path's service id.
+        """Call ``write`` with the service id in the path.
 
-        If unknown, try it as a short id.
+        If that id is unknown, treat it as a short id, and call ``write`` with the full
+        id.
         """
         sent = request.match_info["service_id"]
         try:
@@ -293,7 +294,11 @@ class Writes:
         return client_of(request, self._context.config)
 
     def _writer(self, request: Request, node: str = "") -> Writer:
-        """Call this after the body has arrived, because the deadline begins now."""
+        """Create the ``Writer`` for a request.
+
+        Call this only after the body has arrived, because it starts the write's
+        deadline.
+        """
         client = Client(node=node) if node else self._client(request)
         return Writer(
             self._context, client, Permissions(request), partial(warn, request)

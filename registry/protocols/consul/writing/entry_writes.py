@@ -22,7 +22,7 @@ from registry.protocols.consul.writing.writer import FINALIZE, Writer
 async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
     """Register a node, a service and check statuses, skipping unchanged parts.
 
-    ``read`` parses the entry, given the node's current address.
+    ``read`` takes the node's current address, and parses the request's body.
     """
     record = lookups.own_record(writer)
     entry = read(record.host) if record and record.host else None
@@ -41,11 +41,14 @@ async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
 async def _add_to_node(
     writer: Writer, entry: CatalogEntry, record: Registration
 ) -> bool:
-    """Register a new service on an unchanged node. Return False for other entries.
+    """Try a shortcut that registers a new service on an unchanged node.
 
-    This case needs no read barrier, which saves one of two round trips. Applying the
-    log entry verifies that the plain id is unused, and then the service cannot have a
-    derived id either.
+    Return False if the shortcut does not apply to this entry.
+
+    The shortcut skips the read barrier, which saves one of two round trips to the
+    leader. That is safe because the write only succeeds if the service's plain id is
+    unused. If it is unused, the service cannot be registered under a derived id either
+    (see ``ids``).
     """
     node, service = entry.node, entry.service
     if (
@@ -67,7 +70,8 @@ async def _add_to_node(
     except RegistrationChanged, ServiceIdTaken:
         return False
     if writer.catalog.registration(record.service_id) is not record:
-        await node_writes.register(writer, entry, ())  # This replica was behind.
+        # The node's record has changed since this replica read it.
+        await node_writes.register(writer, entry, ())
     await service_writes.finish_registering(writer, service)
     return True
 
@@ -77,7 +81,7 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
     for sent in entry.checks:
         by_service.setdefault(sent.consul_id, []).append(sent.check)
     service, of_node = entry.service, by_service.pop("", [])
-    # Run all checks that can refuse the entry before anything is written.
+    # Do all validation before the first write, so that a refused entry changes nothing.
     if service is not None:
         writer.permissions.permit(service.request.name)
         by_service.pop(service.consul_id, None)

@@ -1,20 +1,23 @@
 """Resolves the ids that Consul's clients send to registrations. No I/O.
 
-In Consul an id is unique on one agent only, so a fleet may use the same id on every
-machine. Here ids are unique in the cluster. So each Consul id maps to two ids:
+In Consul, an id is unique only on one agent, so a fleet may use the same id on every
+machine. Our ids are unique in the whole cluster. Each Consul id therefore maps to two
+ids of ours:
 
     plain     the same text, if it is a valid id of ours; the first client gets it
-    private   derived from the id and the client; used if the plain one is taken
+    private   derived from the id and the client; used if the plain id is taken
 
-A lookup tries the client's own registration first. A client without a registration may
-be an operator, or may come through another proxy. It gets another client's registration
-if there is only one candidate. That does not apply to a client whose registration was
-replaced: when that client stops, it must not deregister its successor.
+A lookup tries the client's own registration first. A client that has no registration
+under the id may be an operator, or the owner coming through another proxy. Such a
+client gets another client's registration, if there is only one candidate. There are two
+exceptions:
 
-A client that has its own agent or names a node (``is_alone``) never gets or replaces
-another client's registration.
+- A client whose registration was replaced never gets the replacement. Otherwise it
+  would deregister its successor when it stops.
+- A client that has its own agent or names a node (``is_alone``) never gets or replaces
+  another client's registration.
 
-All of this happens within the `Scope` of the client's token.
+Only registrations that the client's token covers are considered (see ``Scope``).
 """
 
 import hashlib
@@ -37,23 +40,28 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import canonical_host
 from registry.wire.fields import SERVICE_ID
 
-# Clients find their registrations by derived ids, so these values must never change.
+# These values go into the derived ids. They must never change, or clients would no
+# longer find their existing registrations.
 _READABLE_CHARS = 100
 _DIGEST_BYTES = 8
 _NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
 
 
 class Client(Struct, frozen=True, gc=False):
-    """The equivalent of Consul's agent: a client's address, or the node it names."""
+    """Identifies a client, as its agent would in Consul.
+
+    A client is identified by its address, or by the node name in its request.
+    """
 
     origin: str = ""
     node: str = ""
-    # The setting `consul.agent_per_machine`, for a client of the agent's paths.
+    # True if the setting `consul.agent_per_machine` is on, and the client uses the
+    # `agent/` paths.
     has_own_agent: bool = False
 
     @property
     def is_alone(self) -> bool:
-        """True if the client shares no ids with other clients."""
+        """True if the client never acts on another client's registration."""
         return self.has_own_agent or bool(self.node)
 
     @property
@@ -67,7 +75,7 @@ class Client(Struct, frozen=True, gc=False):
         return self.node or annotations.machine_at(self.origin)
 
     def owns(self, registration: Registration) -> bool:
-        """True if a registration is on this client's agent."""
+        """True if a registration belongs to this client's address or node."""
         if self.node:
             return annotations.node_name(registration).lower() == self.node.lower()
         return annotations.text(registration, annotations.ORIGIN) == self.origin
@@ -90,7 +98,10 @@ class IdLookup(Struct, frozen=True, gc=False):
 
 
 class Chosen(Struct, frozen=True, gc=False):
-    """The id for a registration: the wanted id, or a substitute (see `scope.py`)."""
+    """The id under which to store a registration, and the id that was wanted.
+
+    They differ if the wanted id is not available to this token (see `scope.py`).
+    """
 
     service_id: ServiceId
     wanted: ServiceId
@@ -104,7 +115,7 @@ def plain_id(consul_id: str) -> ServiceId:
 
 
 def private_id(consul_id: str, client: Client) -> ServiceId:
-    """Return our id for a client that finds the plain id taken."""
+    """Return our id for a client that registers a Consul id which is already taken."""
     return _derived(consul_id, client.scope)
 
 
@@ -118,7 +129,10 @@ def _derived(consul_id: str, scope: str) -> ServiceId:
 
 
 def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen:
-    """Return the id for a registration, which replaces any holder of that id."""
+    """Choose the id under which to register a service.
+
+    The new registration replaces any existing registration with that id.
+    """
     consul_id = service.consul_id
     known = next(iter(own_registrations(scope, consul_id, client)), None)
     if known is None and client.node:
@@ -128,15 +142,16 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
     plain, private = plain_id(consul_id), private_id(consul_id, client)
     holder = scope.last_holder(plain)
     gone = None if holder is None else scope.catalog.tombstones.get(holder.service_id)
-    # Keep the tombstone of another client that did not deregister: that client may come
-    # back, and must learn that its registration has ended.
+    # The plain id can be reused if its last holder deregistered, or was this client.
+    # Otherwise keep the tombstone: the other client may come back, and must then learn
+    # that its registration has ended.
     if gone and (
         kind_of(gone.cause) is CauseKind.DEREGISTERED or client.owns(gone.registration)
     ):
         holder = None
     if holder is None or _is_earlier_run(holder, service, client):
-        # Replicas of 0.2.0 do not support substitute ids, but do look up the private
-        # id.
+        # The private id is the fallback, because replicas of release 0.2.0 do not
+        # support substitute ids (see `scope.py`), but do look up the private id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -144,12 +159,15 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
 def _at_its_address(
     scope: Scope, service: SentService, client: Client
 ) -> Registration | None:
-    """Find the node's registration by its address, as it may have a private id."""
+    """Find the node's registration of a service by the service's address.
+
+    A lookup by id can miss it, because it may have another client's private id.
+    """
     catalog, request = scope.catalog, service.request
     for key in catalog.instances.keys_of(request.name, request.host, request.port):
         is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
-        # Limit the search for a new id: one address may have thousands of monitoring
-        # targets.
+        # If the id is new, limit the search, because one address may have thousands of
+        # registrations, such as monitoring targets.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
         for found in islice(nodes.registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):
@@ -158,7 +176,10 @@ def _at_its_address(
 
 
 def _is_earlier_run(holder: Registration, service: SentService, client: Client) -> bool:
-    """True if another client's registration counts as an earlier run of the service."""
+    """True if another client's registration is an earlier run of the same service.
+
+    The new registration then replaces it, instead of getting a private id.
+    """
     request = service.request
     if holder.name != request.name or client.is_alone:
         return False
@@ -166,18 +187,18 @@ def _is_earlier_run(holder: Registration, service: SentService, client: Client) 
         return False
     is_same_host = canonical_host(holder.host) == canonical_host(request.host)
     is_of_our_api = not annotations.text(holder, annotations.ORIGIN)
-    # Without checks, nothing would ever remove the old registration after the service
-    # moves.
+    # Also replace a registration that has no checks. Otherwise nothing would ever
+    # remove it after the service has moved to another host.
     return is_same_host or is_of_our_api or not holder.checks
 
 
 def own_registrations(
     scope: Scope, consul_id: str, client: Client
 ) -> list[Registration]:
-    """Return what a client has registered under an id, newest first.
+    """Return a client's registrations of a Consul id, newest first.
 
-    There are several only if a lagging replica chose an id, or if the client registered
-    them with narrower tokens.
+    Usually there is at most one. There can be several if a lagging replica chose our id
+    for one of them, or if the client registered them with tokens for fewer services.
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
@@ -241,9 +262,9 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
 def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration | None:
     """Return the client's newest registration that has a check, as Consul would.
 
-    A whole fleet may share the check id, and one client may own the whole fleet. So we
-    iterate over the check's owners and the client's registrations in parallel, and stop
-    at the end of the shorter list.
+    Either of two lists can be very long: the registrations that have this check id, and
+    the registrations of this client. We iterate over both in parallel, and stop at the
+    end of the shorter list.
     """
     registrations = client.registrations(scope.catalog)
     found: list[Registration] = []
@@ -258,7 +279,10 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 
 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
-    """Yield a check's owners, newest first, with None for machines and hidden ones."""
+    """Yield the registrations that have a check, newest first.
+
+    Yield None in place of a machine record, or of a registration outside the scope.
+    """
     for owner in map(scope.exact, scope.catalog.results.owners(check_id)):
         yield owner if owner is not None and not owner.is_machine else None
 
@@ -269,9 +293,9 @@ def has_check(owner: Registration, check_id: str) -> bool:
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
-    """Find the owner of a TTL check that was replaced by another at its address.
+    """Find a TTL check's registration after another service took over its address.
 
-    The result is certain if the registration is the client's own.
+    The result has ``is_certain`` if the registration belongs to this client.
     """
     replaced = scope.catalog.tombstones.replaced_with(check_id)
     owners = [r for r in replaced if scope.covers(r.name)]
@@ -284,7 +308,10 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
 
 
 def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
-    """Return a client's registrations of an id that a report could still revive."""
+    """Return a client's registrations whose address another service has taken.
+
+    A late TTL report could still revive these registrations.
+    """
     return [
         gone.registration
         for wanted in (plain_id(consul_id), private_id(consul_id, client))
@@ -328,7 +355,10 @@ def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
 def _namesakes(
     scope: Scope, consul_id: str, among: Iterable[Registration]
 ) -> Iterator[Registration]:
-    """Yield the registrations with this id in the service that holds the plain id."""
+    """Yield the registrations in ``among`` that have this Consul id.
+
+    Only registrations of the service that holds the plain id count.
+    """
     first = scope.last_holder(plain_id(consul_id))
     if first is None:
         return

@@ -2,7 +2,8 @@
 
 In Consul, the agent stops, and its services, checks and maintenance disappear with it.
 Here the machine's programs can still reach the registry, and a proxy may hide many
-machines behind one address. So we immediately remove only what is certainly gone.
+machines behind one address. We therefore deregister a service immediately only if it is
+certain to belong to the machine that leaves.
 """
 
 from functools import partial
@@ -26,8 +27,9 @@ from registry.state.catalog.indexes import LEFT, host_value
 async def leave(writer: Writer) -> str:
     """Deregister the machine's services and checks, as far as the token permits.
 
-    Only writes through the agent's paths are undone. Return a reason why the machine's
-    programs may still be running, or "" if there is no sign of that.
+    Only registrations that were made through the ``agent/`` paths are removed. Return a
+    reason why the machine's programs may still be running, or "" if there is no sign of
+    that.
     """
     writer.permissions.permit_any()
     await writer.catch_up()
@@ -58,7 +60,8 @@ async def leave(writer: Writer) -> str:
 def _sign_of_life(writer: Writer) -> str:
     """Return a reason why the machine's programs may still be running, or "".
 
-    This looks at all services. Otherwise a narrow token could make a machine look dead.
+    This looks at all services, whatever the token's permissions are. Otherwise a
+    machine could look dead to a token that covers only some of its services.
     """
     client, catalog = writer.client, writer.catalog
     machine = host_value(client.machine)
@@ -70,7 +73,8 @@ def _sign_of_life(writer: Writer) -> str:
     if client.node:
         records = (each.registration for each in catalog.machines.find(machine))
         for r in (*sent, *client.registrations(catalog), *records):
-            # The checks of `catalog/register` are never run, so they prove nothing.
+            # Checks from `catalog/register` are never run, so a passing status does not
+            # show that the machine is alive.
             if not annotations.is_of_catalog(r) and _passes(writer, r):
                 return "its checks pass, so it may still run"
     return ""
@@ -98,7 +102,10 @@ def _services(writer: Writer) -> list[Registration]:
 
 
 def _is_due(writer: Writer, records: list[Registration], r: Registration) -> bool:
-    """True if a service must be deregistered now, or its checks need a removal time."""
+    """True if leaving requires a write for this service.
+
+    The write either deregisters the service, or sets a removal time on its checks.
+    """
     if _waits_for_checks(writer, records, r):
         return _checks_with_removal_time(r) != r.checks
     client = writer.client
@@ -111,10 +118,12 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
 def _waits_for_checks(
     writer: Writer, records: list[Registration], service: Registration
 ) -> bool:
-    """True if the records keep a service unlisted, and the service has checks.
+    """True if a service should be left for its own checks to remove.
 
-    Its checks should then remove it. If it were deregistered now, its program could
-    register again, and would then be listed.
+    That is the case if the service has checks, and one of the machine's ``records``
+    keeps the service out of lookups. If the service were deregistered now, those
+    records would be removed too. Its program could then register again, and would be
+    listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(
@@ -151,7 +160,10 @@ async def _end_service(
 
 
 async def _end_record(writer: Writer, record: Registration) -> None:
-    """Remove a record, or have the leader remove it after its last instance."""
+    """Remove a machine record, or mark it as ``LEFT`` if it still has instances.
+
+    The leader removes a marked record once the machine's last instance is gone.
+    """
 
     async def attempt() -> None:
         before = writer.catalog.registration(record.service_id)

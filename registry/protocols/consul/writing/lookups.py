@@ -1,7 +1,8 @@
 """Finds the registration, check or node record that a write refers to.
 
-This replica's catalog may be behind, so an uncertain lookup of a service or a check is
-repeated after a read barrier. A lookup finds only what the client's token may register.
+This replica's catalog may be behind, so it may lack the best match. Unless the result
+is certain, a lookup of a service or a check is repeated after the replica has caught up
+with the leader. A lookup finds only what the client's token may register.
 """
 
 from collections.abc import Callable
@@ -18,7 +19,7 @@ from registry.protocols.plain_errors import shown
 from registry.state.catalog.instances.machines import record_id
 from registry.support.names.prefix_patterns import matches
 
-# How many owners of a check to inspect when we only need to explain a refusal.
+# To explain a refusal, we inspect at most this many registrations that have the check.
 MAX_EXPLAINED = 100
 
 _AMBIGUOUS = (
@@ -41,7 +42,8 @@ async def service(
 ) -> Registration:
     """Return the registration that an id refers to. Raises UnknownServiceId.
 
-    ``must_be_recent`` catches up first, as this replica may lack a newer registration.
+    With ``must_be_recent``, always catch up with the leader first, because this replica
+    may lack a newer registration.
     """
     found = await _look_up(
         writer,
@@ -64,7 +66,8 @@ async def check_owner(
 ) -> Registration:
     """Return the registration, or the record of a machine, that has a check.
 
-    Set ``revives`` if the request proves that the service is alive, like a heartbeat.
+    Set ``revives`` if the request proves that the service is alive, like a heartbeat. A
+    registration that lost its address to another service is then restored.
     """
     found = await _look_up(writer, lambda: _find_check(writer, check_id))
     if revives and not found.is_certain:
@@ -104,10 +107,10 @@ def _find_check(writer: Writer, check_id: str) -> IdLookup:
 
 
 async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
-    """Revive the check's registration if another service has taken its address.
+    """Restore a check's registration that ended when another service took its address.
 
-    Another client's registration is revived only if the lookup ``present`` found no
-    candidate.
+    ``present`` is the result of the ordinary lookup. Another client's registration is
+    restored only if that lookup found no candidate.
     """
     found = ids.find_displaced(writer.scope, check_id, writer.client)
     if found.registration is None or not (found.is_certain or present == IdLookup()):
@@ -143,7 +146,7 @@ def _why_not(writer: Writer, found: IdLookup) -> str:
 
 
 def _records(writer: Writer) -> list[Registration]:
-    """Return the records of the client's machine that apply to its services."""
+    """Return the client's machine records that apply to a service it may register."""
     found = writer.catalog.machines.find(writer.client.machine)
     return [
         each.registration
@@ -159,13 +162,19 @@ def records_of_others(writer: Writer) -> list[Registration]:
 
 
 def own_record(writer: Writer) -> Registration | None:
-    """Return the machine's record for exactly this client's permissions."""
+    """Return the machine record that was written with this client's permissions.
+
+    A machine has one record for each set of permissions.
+    """
     own_id = record_id(writer.client.machine, writer.permissions.services())
     return writer.catalog.registration(own_id)
 
 
 def known_record(writer: Writer) -> Registration | None:
-    """Return the node's record: the client's own, or one with wider permissions."""
+    """Return the machine record that describes the node for this client.
+
+    That is the client's own record, or else one written with wider permissions.
+    """
     if (own := own_record(writer)) is not None:
         return own
     services = writer.permissions.services()
@@ -203,7 +212,7 @@ def guests(writer: Writer) -> list[Registration]:
     return [guest for guest in found if writer.scope.covers(guest.name)]
 
 
-# Clients match on the first words of these two errors.
+# Clients look for the words "Unknown service ID" and "Unknown check ID".
 
 
 def unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:

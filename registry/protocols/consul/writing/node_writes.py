@@ -15,11 +15,12 @@ from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
 from registry.support.names.addresses import canonical_host
 
-# The most registrations or sessions that one request for a node ends or moves.
+# One request about a node removes or moves at most this many registrations or sessions.
+# If there are more, the client is told to repeat the request.
 MAX_OF_A_NODE = 1_000
-# Above this many records, registering a service creates no record for its node. Some
-# registrators name a new node for each pod and never deregister it, which must not fill
-# the catalog.
+# Above this many machine records, registering a service no longer creates a record for
+# its node. Some registrators name a new node for each pod and never deregister it, and
+# those nodes must not fill the catalog.
 MAX_DESCRIBED_NODES = 100_000
 
 
@@ -54,8 +55,8 @@ async def _try_to_register(
     checks = changes.with_statuses(() if before is None else before.checks, checks)
     request = records.with_checks(request, before, checks)
     if node.address and not node.skips_update:
-        # Write the record last, so that a retry still sees that the address has
-        # changed.
+        # Move the services before writing the node's record, so that a retry after a
+        # failure still sees that the address has changed.
         await _move_services(writer, entry, "" if known is None else known.host)
     await writer.write_record(request, before)
 
@@ -63,8 +64,9 @@ async def _try_to_register(
 async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) -> None:
     """Move the services that have no address of their own to the node's address.
 
-    Only a request about the node alone moves them. Clients of version 0.2.0 may send
-    the same ``Node`` with a different ``Address`` for each service.
+    Only a request that contains no service moves them. The reason is that clients
+    written for release 0.2.0 may send the same ``Node`` with a different ``Address``
+    for each service.
     """
     host = canonical_host(entry.node.address)
     if entry.checks and former_host in ("", host):

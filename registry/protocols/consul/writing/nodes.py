@@ -1,7 +1,7 @@
 """Computes the new record of a node after a write. No I/O.
 
-Each set of permissions has its own record, so a client never changes what a client with
-other permissions has written.
+A node has a separate record for each set of permissions that has written to it, so a
+client never changes what a client with other permissions has written.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,9 +18,9 @@ from registry.protocols.consul.writing.services import Node
 def described(
     node: Node, services: Collection[str], known: Registration | None
 ) -> RegistrationRequest:
-    """Return the record of a node without checks.
+    """Return a request that writes a node's record, leaving out the checks.
 
-    ``known`` is the record that has described the node to this client so far.
+    ``known`` is the existing record that describes the node for this client.
     """
     pairs = {} if known is None else dict(known.annotations)
     addresses = [] if known is None else [known.host, *known.machine[1:]]

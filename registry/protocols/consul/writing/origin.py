@@ -1,8 +1,9 @@
-"""Finds the address of a client, also behind a proxy that names it in a header.
+"""Finds a client's address, including one that a proxy forwards in a header.
 
-The address tells clients apart, and is the default host of their services. A client can
-claim any address in these headers, but gains nothing: it only chooses among
-registrations that it may change anyway, or a host that it could send as ``Address``.
+The address distinguishes clients, and is the default host of their services. A client
+can forge the forwarding headers, but gains nothing from that. A forged address only
+selects among registrations that the client may change anyway, or sets a host that the
+client could also send as ``Address``.
 """
 
 from functools import lru_cache
@@ -41,7 +42,7 @@ def origin_of(request: Request, config: Config) -> str:
 
 
 def own_machine(config: Config) -> str:
-    """Return the machine of a client that calls this replica at localhost."""
+    """Return the machine name for clients that reach this replica via localhost."""
     return canonical_host(_own_host(config) or machine_at(SOCKET))
 
 
@@ -60,7 +61,7 @@ def default_host(request: Request, config: Config) -> str:
             return host
     if own := _own_host(config):
         return own
-    # Few services listen on ::1, even if their client resolved localhost to it.
+    # Prefer IPv4: few services listen on ::1, even if their client connected from it.
     return peer if peer.startswith("127.") else "127.0.0.1"
 
 

@@ -29,8 +29,13 @@ async def register(
 
 
 async def finish_registering(writer: Writer, service: SentService) -> None:
-    """Remove older registrations with this id, and node checks with the same ids."""
-    # This replica has caught up by now, and may see an older registration.
+    """Clean up after registering a service.
+
+    Remove the client's older registrations of the same id, and the node's checks that
+    have the id of one of the service's checks.
+    """
+    # The write made this replica catch up, so it may now see an older registration that
+    # it lacked before.
     own = ids.own_registrations(writer.scope, service.consul_id, writer.client)
     for older in own[1:]:
         await writer.end_if_there(older)
@@ -46,7 +51,10 @@ async def try_to_register(
     *,
     must_be_new: bool = False,
 ) -> None:
-    """Try once. A lost race raises RegistrationChanged or ServiceIdTaken."""
+    """Make one attempt to register a service.
+
+    Raises RegistrationChanged or ServiceIdTaken if a concurrent write came first.
+    """
     chosen = ids.id_to_register(writer.scope, service, writer.client)
     if must_be_new and chosen.service_id != ids.plain_id(service.consul_id):
         raise RegistrationChanged("the service has a derived id")
@@ -66,14 +74,15 @@ async def try_to_register(
         request = replace(request, expected=UNUSED_ID)
     holder = writer.catalog.holder(chosen.service_id)
     if holder is not None and holder.name != request.name:
-        await writer.end_if_there(holder)  # An id cannot change its service.
+        # An id cannot move to another service, so end its old registration first.
+        await writer.end_if_there(holder)
     elif before and writer.client.node and _is_repeated(request, before):
         writer.warn_about(before)
-        return  # Registrators repeat everything at intervals.
+        return  # Skip the write: registrators resend everything periodically.
     neighbours = _neighbours(writer, request)
     ending = None
-    # Record only a repeated takeover of the id. A single one may just be a service that
-    # moved.
+    # Record a problem only if this client takes back an id that another client had
+    # taken from it. A single takeover may just be a service that moved.
     if (
         before is not None
         and before.host != canonical_host(request.host)
@@ -89,7 +98,7 @@ async def try_to_register(
 
 
 def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
-    """Return the other services at an address, if the client may end them."""
+    """Return the other services at an address that this registration may replace."""
     if not (writer.registrar.settings.exclusive and writer.permissions.covers_all()):
         return set()
     names = writer.catalog.instances.addresses.services_at(request.host, request.port)
@@ -97,7 +106,11 @@ def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
 
 
 def _warn_of_ended(writer: Writer, left: set[str]) -> None:
-    """Warn if this request replaced any of ``left``, which have left the address."""
+    """Warn if this request ended other services' registrations at its address.
+
+    ``left`` names the services that were at the address before the write, but are gone
+    now.
+    """
     ended = [
         name
         for name in sorted(left)
@@ -116,7 +129,8 @@ def _warn_if_elsewhere(
 ) -> None:
     """Warn if the host changed: the service moved, or two machines share an id."""
     if canonical_host(replaced.host) != canonical_host(new.host):
-        # A registration from the native API is replaced even if it has a check.
+        # Adding a check helps only if the old registration came from Consul's API. One
+        # from the native API is replaced even if it has a check.
         is_consuls = annotations.text(replaced, annotations.ORIGIN)
         remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
         writer.warn(
@@ -130,8 +144,8 @@ async def deregister(writer: Writer, consul_id: str) -> None:
     try:
         found = await lookups.service(writer, consul_id, must_be_recent=True)
     except UnknownServiceId:
-        # Deregister a displaced registration too, so that a late report cannot revive
-        # it.
+        # Also deregister a registration that lost its address to another service, so
+        # that a late TTL report cannot revive it.
         displaced = ids.own_displaced(writer.scope, consul_id, writer.client)
         if not displaced:
             raise
@@ -145,7 +159,7 @@ async def deregister(writer: Writer, consul_id: str) -> None:
 
 
 def _takeover_trouble(writer: Writer, ended: Registration) -> ClientTrouble | None:
-    """Return a trouble note if the client ends another machine's live registration."""
+    """Return a problem to record if the client ends another machine's service."""
     client, instance = writer.client, writer.catalog.instance(ended.service_id)
     owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
     if client.node or owner in ("", client.machine) or COPY_MARK in ended.metadata:
@@ -179,8 +193,9 @@ async def set_maintenance(
 
 
 def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:
-    """True if a write can be skipped.
+    """True if a request changes nothing, so that the write can be skipped.
 
-    A blocked one cannot: its name may be free now.
+    A registration that is blocked from a name is always written again, because the name
+    may have become free.
     """
     return not before.bars and changes.is_same(request, before)

@@ -21,7 +21,8 @@ from registry.state.catalog import limits
 from registry.support.names.addresses import is_wildcard
 from registry.support.parsing import scalars
 
-# A service's id must leave room for the default ids of its checks.
+# The limit for a service's id. It is low enough for the default check ids, which
+# contain the service's id, to stay within their own limit.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
     f"{checks.ID_PREFIX}:{limits.MAX_CHECKS}"
 )
@@ -29,7 +30,7 @@ MAX_NODE_LENGTH = 255
 MAX_NODE_ADDRESSES = 12
 MAX_PORTS = 32
 DEFAULT_WEIGHT = 1
-# With "false" under this key of Meta, a service shares its address with others.
+# If this key of Meta is "false", the service may share its address with other services.
 EXCLUSIVE_KEY = "registry-exclusive"
 _EUREKAS_KEY = "registry.exclusive"
 
@@ -69,7 +70,10 @@ class Node(Struct, frozen=True, gc=False):
 
     @property
     def keeps_known(self) -> bool:
-        """True if the update is skipped, or if the request has only the node's name."""
+        """True if the request leaves an existing node unchanged.
+
+        It does if it has ``SkipNodeUpdate``, or nothing but the node's name.
+        """
         said = (self.address, self.id, self.tagged_addresses, self.metadata)
         return self.skips_update or not any(said)
 
@@ -130,7 +134,8 @@ def checked_service(definition: Document) -> str:
 
 
 def _node(body: Document) -> Node:
-    # Version 0.2.0 accepted any value of these, so an invalid one only gets a warning.
+    # Release 0.2.0 accepted any value for these two fields. An invalid value is
+    # therefore left unread, which causes a warning instead of an error.
     node_id, tagged = body.peek("ID"), body.peek("TaggedAddresses")
     if _is_short_text(node_id):
         body.skip("ID")
@@ -165,7 +170,8 @@ def _on_node(sent: Document, node: Node, known_address: str) -> SentService:
     node_address = node.address
     if known_address and (node.skips_update or not node_address):
         node_address = known_address
-    # Registrators that skip the node's update send only its name.
+    # Fall back to the node's name: registrators that set SkipNodeUpdate send no
+    # address.
     default_host = node_address or (node.name if is_host(node.name) else "")
     own_host = _host(sent)
     service = _service(sent, "Service", own_host or default_host)
@@ -184,7 +190,7 @@ def _on_node(sent: Document, node: Node, known_address: str) -> SentService:
 def _service(sent: Document, name_key: str, host: str) -> SentService:
     if sent.free_text("Kind") not in ("", "typical"):
         raise sent.invalid("Kind", _NO_MESH)
-    # An empty object asks for a sidecar with all defaults.
+    # Even an empty SidecarService asks for a sidecar, with default settings.
     if (connect := sent.child("Connect")).has("SidecarService"):
         raise connect.invalid("SidecarService", _NO_MESH)
     if not sent.get(name_key):
@@ -231,7 +237,7 @@ def _ports(sent: Document) -> tuple[int, str]:
     except InvalidField as error:
         if not port:
             raise
-        # Version 0.2.0 accepted anything beside a Port.
+        # Release 0.2.0 ignored Ports if Port was set, so only warn.
         sent.warn(f"{error.detail}, so only Port is stored")
         return port, ""
     return default, _json(named)

@@ -1,12 +1,14 @@
 """Finds the keys in a body that are not fields of Consul's API. No I/O.
 
-A mistyped ``Check`` would leave a service listed forever, and a mistyped ``ServiceID``
-would deregister a whole node. So a key that resembles a field is refused with
-InvalidField. Other unknown keys only get a warning, as a newer Consul may know them.
+If we ignored a mistyped ``Check``, the service would stay listed forever. If we ignored
+a mistyped ``ServiceID``, the request would deregister a whole node. A key that
+resembles a known field is therefore refused with InvalidField. Other unknown keys only
+cause a warning, because they may be fields of a newer Consul.
 
-The lists follow Consul 1.21 and its clients. Clients send back what they have read, so
-the fields of responses are accepted. A field that no translation reads gets a warning
-from ``Document``, unless the registry fills it in itself.
+The lists of fields below come from Consul 1.21 and its clients. They include the fields
+of responses, because clients send back what they have read. If a known field has a
+value but is never used, ``Document`` warns about it, unless the registry computes that
+field itself.
 """
 
 from registry.protocols.consul.writing.document import Document, key_set
@@ -17,13 +19,17 @@ _EVERYWHERE = """
     CreateIndex Datacenter Locality ModifyIndex Namespace Partition PeerName Token
     WriteRequest
 """
-# The registry fills these in, as Consul does.
+# The registry computes these fields itself, as Consul does, and ignores sent values.
 _DERIVED = ("ContentHash", "CreateIndex", "ModifyIndex", "ServiceName", "ServiceTags")
 _SKIPPED = key_set((*_DERIVED, "Namespace", "Partition"))
 
 
 class _Fields:
-    """The fields of one kind of object. Spaces separate the names in both arguments."""
+    """The known fields of one kind of JSON object.
+
+    ``read`` lists the fields that we use, and ``ignored`` the others, separated by
+    spaces.
+    """
 
     def __init__(self, *, read: str, ignored: str = "") -> None:
         self.known = f"{read} {ignored} {_EVERYWHERE}".split()

@@ -1,7 +1,8 @@
 """The per-request state that the writes of services, checks and nodes share.
 
-Most writes read the catalog of this replica first, which may be behind. So a
-registration is written only if what it replaces is still there (compare-and-set).
+Most writes first read this replica's catalog, which may be behind the leader's. A write
+therefore succeeds only if the registration that it replaces has not changed since it
+was read (compare-and-set).
 """
 
 from msgspec.structs import replace
@@ -40,7 +41,10 @@ class Writer(BaseWriter):
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None
     ) -> None:
-        """Write a node's record without the mark ``LEFT``, unless it is unchanged."""
+        """Write a node's record, unless it is unchanged.
+
+        The annotation ``LEFT``, which marks a machine that has left, is removed.
+        """
         if LEFT in request.annotations:
             pairs = tuple(pair for pair in request.annotations if pair != LEFT)
             request = replace(request, annotations=pairs)

@@ -43,7 +43,7 @@ _FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": F
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """Two filters with the same text are equal."""
+    """A parsed filter. Two filters with the same text are equal."""
 
     text: str
     # The top-level fields of the document that the filter's selectors use.
@@ -245,7 +245,7 @@ def _at(
 def _compared(
     shape: Shape, operator: str, value: str, selector: str, patterns: Patterns
 ) -> Test:
-    """Return a test of one value of this shape."""
+    """Return a predicate that applies ``operator`` to a field of type ``shape``."""
     is_map = isinstance(shape, Mapping) and ANY_KEY in shape
     if operator == "==" and isinstance(shape, type):
         wanted = _typed(shape, value, selector)

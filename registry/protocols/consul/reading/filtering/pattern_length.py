@@ -20,14 +20,16 @@ _TOKEN = re.compile(
 def written_out_length(pattern: str) -> int:
     """Return the length of a valid pattern with its counted repetitions expanded.
 
-    A class counts as one character, and so do the two parentheses of a group.
+    A character class counts as one character. A group's pair of parentheses also counts
+    as one.
     """
     # The lengths of the parts so far, for the pattern and for each open group.
     groups = [[0]]
     for token in _TOKEN.finditer(pattern):
         parts = groups[-1]
         if token["nothing"]:
-            continue  # A count after this token repeats the part before the token.
+            # This token is empty, so a following {n} repeats the previous part.
+            continue
         if token["least"]:
             parts[-1] *= max(1, int(token["most"] or token["least"]))
         elif token["repeat"]:

@@ -5,9 +5,9 @@ needs. RE2's time is at most proportional to the length of the text times the le
 the pattern, with counted repetitions expanded. A match cannot be paused, so the
 expanded length is limited.
 
-A compiled pattern grows while it is used, and a replica keeps thousands of filters. So
-compiled patterns live only in a bounded cache, where a filter looks them up on each
-use.
+A compiled pattern takes more memory the more it is used, and a replica keeps thousands
+of filters. To limit that memory, filters do not hold their compiled patterns. They look
+them up in a bounded cache on each use.
 """
 
 from collections.abc import Callable
@@ -22,12 +22,14 @@ from registry.protocols.consul.reading.filtering.pattern_length import (
 from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
 from registry.protocols.plain_errors import shown
 
-# The maximum total length of a filter's patterns, with counted repetitions expanded.
-# Simple patterns always fit, and so does ``^.{1,255}$``.
+# The maximum total length of a filter's patterns, with counted repetitions expanded. It
+# is large enough for ``^.{1,255}$``, and for every pattern that release 0.3.0 accepted
+# (see ``simple_patterns``).
 MAX_WRITTEN_OUT = 300
-# The memory of one compiled pattern. When it is used up, RE2 searches more slowly.
+# The memory limit of one compiled pattern. At the limit, RE2 searches more slowly.
 MAX_BYTES = 128 * 1024
-# The library also keeps the 128 patterns that it compiled last.
+# The size of our cache of compiled patterns. In addition, the re2 library keeps the 128
+# patterns that it compiled last.
 MAX_CACHED = 256
 
 _TOO_LONG = (
@@ -41,13 +43,16 @@ _TOO_LARGE = (
 
 
 class Patterns:
-    """Compiles the patterns of one filter, which share ``MAX_WRITTEN_OUT``."""
+    """Compiles one filter's patterns, and limits their total expanded length."""
 
     def __init__(self) -> None:
         self._written_out = 0
 
     def compile(self, pattern: str) -> Callable[[str], bool]:
-        """Return a test whether a text contains a match. Raises ValueError."""
+        """Return a predicate that searches a text for the pattern.
+
+        Raises ValueError.
+        """
         source = _source(pattern)
         try:
             _compiled(source)
@@ -69,7 +74,7 @@ def _compiled(source: bytes) -> Any:
     options = re2.Options()
     options.max_mem = MAX_BYTES
     options.never_capture = True
-    options.log_errors = False  # RE2 would write them to stderr.
+    options.log_errors = False  # Otherwise RE2 writes its errors to stderr.
     return re2.compile(source, options)
 
 
@@ -77,10 +82,14 @@ def _explained(message: bytes, pattern: str) -> str:
     problem, _, part = message.decode(errors="replace").partition(": ")
     if problem.startswith("pattern too large"):
         return _TOO_LARGE
-    # RE2 may quote the output of ``for_re2``, which the client has never seen.
+    # RE2's message may quote the pattern as ``for_re2`` translated it. Show the quote
+    # only if it is part of the pattern that the client sent.
     return f"{problem}: {shown(part)}" if part and part in pattern else problem
 
 
 def _encoded(text: str) -> bytes:
-    """Allow lone surrogates, which RE2 can match but its binding cannot encode."""
+    """Encode a text as UTF-8, allowing lone surrogates.
+
+    RE2 can match lone surrogates, but its Python binding fails to encode them.
+    """
     return text.encode(errors="surrogatepass")

@@ -1,7 +1,8 @@
 """The fields that a filter can select in each kind of document, with their types.
 
-A list of one element stands for a list of such elements, and the key ``ANY_KEY`` for a
-map. Fields that our documents lack, such as ``Kind``, have their type's empty value.
+``[str]`` means a list of strings, and ``{ANY_KEY: str}`` means a map with any keys and
+string values. If our documents lack a field, such as ``Kind``, a filter sees the empty
+value of the field's type.
 """
 
 from collections.abc import Mapping

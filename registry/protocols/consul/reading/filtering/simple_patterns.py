@@ -1,4 +1,4 @@
-r"""Makes the patterns that 0.3.0 accepted match the same texts under RE2.
+r"""Makes the patterns that release 0.3.0 accepted match the same texts under RE2.
 
 These *simple* patterns consist of characters, classes, ``* + ? ^ $ |``, a leading
 ``(?i)``, and groups that are not repeated. Each character or class in them means what
@@ -51,8 +51,9 @@ def for_re2(pattern: str) -> str:
 
 
 def _listed(atom: str, flags: re.RegexFlag) -> str:
-    """Return a class that lists the ranges of an atom's characters."""
-    # Outside ASCII, a range can only begin or end at a character that the atom names.
+    """Return an RE2 character class that explicitly lists what ``atom`` matches."""
+    # Collect the code points at which a matching range may start or end. Outside ASCII,
+    # that can only happen at a character that appears in the atom.
     edges = {*range(129), *(ord(c) + step for c in atom for step in (0, 1)), _END}
     if re.IGNORECASE in flags and "-" in atom and max(atom) > "\uffff":
         edges |= _edges_of_small_letters()
@@ -67,6 +68,10 @@ def _listed(atom: str, flags: re.RegexFlag) -> str:
 
 @cache
 def _edges_of_small_letters() -> set[int]:
-    """Return the edges of lowercase letters. Some Pythons fold them beyond U+FFFF."""
+    """Return the code point of each lowercase letter, and the code point after it.
+
+    With IGNORECASE, some Python versions match these letters against a range that
+    extends beyond U+FFFF.
+    """
     letters = (c for c in map(chr, range(0x1F000)) if c != c.upper())
     return {ord(c) + step for c in letters for step in (0, 1)}
