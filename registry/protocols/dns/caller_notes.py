@@ -6,8 +6,9 @@ from registry.protocols.dns.listings import TYPES
 from registry.protocols.dns.zone import Lack, Zone
 from registry.routing.callers.lookups import DNS, Lookups, with_tags
 
-# All protocols share one table of lookups. A flood of nonexistent names may fill only a
-# tenth of it.
+# At most this many queries for nonexistent names are recorded per second. All protocols
+# share one table of lookups, and a flood of such queries should fill only a tenth of
+# it.
 MAX_UNKNOWN_PER_S = 1_000
 
 # The name, the query type, the client, and the kind of answer. The kind is included so
@@ -22,7 +23,8 @@ class CallerNotes:
         self._zone = zone
         self._lookups = lookups
         self._now_s = now_s
-        # The queries that were already recorded in this round of ``Lookups``.
+        # The queries that were already recorded. ``Lookups`` clears this set
+        # periodically.
         self.noted: set[Asked] = set()
         self._second = 0
         self._unknown = 0
@@ -30,7 +32,8 @@ class CallerNotes:
     def note(self, asked: Asked) -> None:
         """Record a query that is not in ``noted``.
 
-        Queries for existing and vanished services are recorded even during a flood.
+        The rate limit for nonexistent names does not apply to queries for services that
+        exist, or that have lost all their instances.
         """
         zone, (name, kind, client, answer) = self._zone, asked
         if kind not in TYPES:

@@ -5,7 +5,8 @@ from bisect import bisect_left
 
 class DottedNames:
     def __init__(self) -> None:
-        # The names, each reversed, in sorted order.
+        # The names, each spelled backwards, and sorted. The subdomains of a name are
+        # then adjacent.
         self._names: list[str] = []
 
     def is_parent(self, name: str) -> bool:

@@ -5,17 +5,20 @@ from sys import getsizeof
 from registry.limits.budgets.cache import Cache
 
 MAX_NAMES_BYTES = 32 * 1024**2
-# The memory overhead of an entry without its strings, and of each of its sources.
+# The estimated memory overhead of a cache entry, excluding its strings, and the
+# overhead of each service or node name that the entry depends on.
 _ENTRY_BYTES = 450
 _SOURCE_BYTES = 280
 
 
 class KnownNames[T]:
-    """Maps names in wire format to their meanings.
+    """Maps DNS names in wire format to their meanings, such as a service or a node.
 
-    The *sources* of a meaning are the names (in lower case) of the services and nodes
-    that were looked up to find it, whether they exist or not. For example, ``blue.web``
-    means the tag ``blue`` of ``web`` only until a service named ``blue.web`` appears.
+    Each entry also has *sources*: the lower-case names of all services and nodes that
+    were looked up to resolve the DNS name, whether they exist or not. The entry is
+    dropped when one of its sources changes. For example, ``blue.web`` means the tag
+    ``blue`` of the service ``web``, but only until a service named ``blue.web``
+    appears.
     """
 
     def __init__(self) -> None:
@@ -41,7 +44,7 @@ class KnownNames[T]:
         self._meanings.put(name, meaning, size_bytes)
 
     def changed(self, source: str) -> None:
-        """Drop the names that may mean this service or node."""
+        """Drop the cached names whose meaning depends on this service or node."""
         if source in self._dependents:
             for name in list(self._dependents[source]):
                 self._meanings.drop(name)

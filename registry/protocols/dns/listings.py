@@ -1,4 +1,4 @@
-"""The listed instances of a service as records, rendered once for each change."""
+"""Renders a service's listed instances as DNS records, cached until they change."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -19,28 +19,31 @@ MAX_RECORDS_BYTES = 64 * 1024**2
 MAX_TAGS_BYTES = 16 * 1024**2
 # The memory overhead of a cache entry, assuming a long name as its key.
 _ENTRY_BYTES = 1_024
-# More instances do not fit into any message: 64 KiB hold about 4,090 A records.
+# An answer is built from at most this many instances. More would not fit into a
+# message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
-# The most names and addresses that are followed to resolve a host in our own zone.
+# A host in our own zone can point to further names. Resolving it follows at most this
+# many names and addresses.
 MAX_FOLLOWED = 64
 
-# By query type, the lengths of the addresses that it asks for.
+# Maps a query type to the lengths of the addresses that it asks for.
 _ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
 TYPES = frozenset((*_ADDRESS_BYTES, SRV))
 
-# Services that differ only in letter case: DNS treats them as one.
+# The names of services that differ only in letter case. DNS treats them as one service.
 Names = tuple[str, ...]
 # IP addresses or host names.
 Hosts = tuple[str, ...]
 
 
 class NamedInstances(NamedTuple):
-    """The listed instances that a name stands for."""
+    """Selects the instances that a DNS name refers to."""
 
     names: Names
     # If empty, all instances match.
     tag: str = ""
-    # Instances that are blocked from this claim are left out; see ``name_claims``.
+    # Which of the service's DNS names was used. An instance is left out if another
+    # service had that name first; see ``name_claims``.
     claim: str = SPELLING
 
 
@@ -50,9 +53,10 @@ class ServiceRecords:
 
     # None if there is no record of this type.
     records: RecordSet | None
-    # True if no instance has an address, but a name server may still give one. An
-    # address of either family counts: nginx and musl ask for both, and drop the answer
-    # for one family if the other gets SERVFAIL.
+    # True if no instance has an address yet, but a name server may still resolve one of
+    # their hosts. The answer is then SERVFAIL. One IPv4 or IPv6 address makes this
+    # false for both record types, because nginx and musl ask for both, and drop one
+    # answer if the other is SERVFAIL.
     is_unknown: bool
     # The hosts of the instances, up to ``MAX_FOLLOWED``.
     hosts: Hosts = ()
@@ -104,7 +108,10 @@ class Listings:
         self._tags.clear()
 
     def of(self, instances: NamedInstances, kind: int) -> ServiceRecords:
-        """Return the records of one of ``TYPES``. Blocked instances are left out."""
+        """Return the instances' records of type ``kind``, which is one of ``TYPES``.
+
+        Instances that are blocked from the DNS name are left out.
+        """
         found = self._listings.get((instances, kind))
         if (
             found is None
@@ -128,8 +135,9 @@ class Listings:
         if kind not in _ADDRESS_BYTES:
             return _NO_RECORDS
         cached = self._listings.get((hosts, kind))
-        # Do not rely on ``HostAddresses.version`` here: a node may have left and come
-        # back, and its host's addresses were dropped meanwhile.
+        # Compare the addresses themselves instead of ``HostAddresses.version``. If the
+        # node was removed and added again, its host's addresses were dropped in
+        # between.
         if cached is not None and self._resolve(cached.named) == cached.resolved:
             return cached
         every = self._resolve(hosts)
@@ -176,7 +184,11 @@ class Listings:
     def _chosen(
         self, names: Names, tag: str, claim: str, kind: int
     ) -> list[Registration]:
-        """Return the instances to answer with: a random range if there are too many."""
+        """Return the instances for an answer.
+
+        If there are more than ``MAX_INSTANCES``, take that many from a random position
+        on.
+        """
 
         def is_wanted(instance: Instance) -> bool:
             registration = instance.registration
@@ -192,9 +204,10 @@ class Listings:
         if len(listed) > MAX_INSTANCES:
             first = randrange(len(listed))
             listed = listed[first:] + listed[:first]
-        # Instances with weight 0 are a reserve, as for picks. They are left out while
-        # there are others, because clients would call them: A records have no weight,
-        # and RFC 2782 gives weight 0 a small share.
+        # Instances with weight 0 are a reserve, as in our own load balancing. They are
+        # left out unless there are no other instances, because DNS clients would call
+        # them: A records have no weight, and for SRV records, RFC 2782 gives weight 0 a
+        # small share of the calls.
         weighted: list[Registration] = []
         reserve: list[Registration] = []
         for instance in filter(is_wanted, listed):

@@ -1,7 +1,8 @@
 """Finds the nodes that Consul's ``catalog/nodes`` lists, by a DNS name.
 
-Each instance and each record of a machine describes one node. Most instances only say
-that their host is a node, so these are merely counted.
+Each instance and each machine record contributes a description of one node. For most
+instances, the node's name and address are simply the instance's host. To save memory,
+these instances are only counted per host.
 """
 
 from collections import Counter
@@ -34,10 +35,11 @@ _PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
 
 
 class Rank(IntEnum):
-    """Of several descriptions of a node, the lowest rank wins, as in Consul's API.
+    """Decides between descriptions of the same node: the lowest rank wins.
 
-    So a token for some services cannot change the address of a node that was registered
-    with a token for all services.
+    The order is the same as in our Consul API. It ensures that a token for some
+    services cannot change the address of a node that was registered with a token for
+    all services.
     """
 
     RECORD_FOR_ALL = 0
@@ -69,13 +71,15 @@ class NodeNames:
     def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
         self._catalog = catalog
         self._hosts = hosts
-        # The value is just the host if the instance says nothing else about its node.
+        # Maps each instance or machine record to its node. The value is a plain string
+        # if the node's name and address are both the instance's host.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
-        # By name and link.
+        # Maps (node name, link) to the node's descriptions, with a count for each.
         self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
-        # A node of the datacenter west is stored as `NAME@west`.
+        # Finds the parent domains of node names that contain dots. In it, a node of the
+        # linked datacenter west is stored as `NAME@west`.
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
         # Each callback gets the name of a node that may have been added, changed or
@@ -94,8 +98,9 @@ class NodeNames:
         """Rebuild the index after the catalog was replaced by a snapshot."""
         catalog = self._catalog
         records = [instance_key(r.registration) for r in catalog.machines.find()]
-        # The scan works backwards, so new keys are added before old ones are removed.
-        # Hosts that remain thus keep their addresses.
+        # The scan starts at the end of this list, so it adds the new keys before it
+        # removes the old keys. A host that is in both catalogs therefore keeps its
+        # resolved addresses.
         own = catalog.instances.own_keys()
         self.scan.begin([*self._by_key, *own, *catalog.remote_keys(), *records])
 
@@ -120,14 +125,15 @@ class NodeNames:
     ) -> Node | str | None:
         if not (datacenter := registration.datacenter):
             return _node_of(registration)
-        if not is_remote(key[0]):  # A stand-in does not run on a local node.
+        # Skip a failover instance from another datacenter: it has no local node.
+        if not is_remote(key[0]):
             return None
         name, address = _name_and_address(registration)
         host = self._hosts.name_of(address, datacenter)
         return Node(Rank.INSTANCE, name, (host,), link_name(datacenter))
 
     def follow_replicas(self, members: Iterable[MemberView]) -> None:
-        """Each replica is a node, too."""
+        """Update the nodes that represent the cluster's replicas."""
         former = self._replicas
         self._replicas = {
             Node(Rank.REPLICA, dns_name(member.node_id), (host,))
@@ -188,7 +194,10 @@ def _node_of(registration: Registration) -> Node | str:
 
 
 def _with_tagged(host: str, tagged_json: str) -> tuple[str, ...]:
-    """Return a node's hosts: a tagged address replaces the main one of its family."""
+    """Return a node's hosts.
+
+    A tagged IPv4 or IPv6 address replaces the main address if that has the same family.
+    """
     try:
         tagged = orjson.loads(tagged_json)
     except orjson.JSONDecodeError:

@@ -1,12 +1,14 @@
 """Resolves the hosts that are names in our own zone, such as ``db1.node.consul``.
 
-The machine's resolver either does not know the zone, or forwards to us. So such a host
-is resolved from the catalog, and again whenever a name in its resolution chain changes.
-The result goes to ``HostAddresses``, where DNS, xDS and ``why`` find it like any other
-host's addresses.
+The operating system's resolver either does not know our zone, or forwards the query
+back to us. We therefore resolve such a host directly from the catalog, and resolve it
+again whenever a name in its resolution chain changes. The result goes to
+``HostAddresses``, where DNS, xDS and ``registry why`` find it like any other host's
+addresses.
 
-A lookup follows the whole chain itself, and never uses the result of another one.
-Otherwise two names that point at each other would keep a former address alive.
+Each resolution follows the whole chain of names, and never uses the cached result for
+another host in our zone. Otherwise two names that point at each other would keep an
+outdated address alive.
 """
 
 import asyncio
@@ -41,9 +43,10 @@ class OwnHosts:
         self._lane = pacer.lane("host addresses")
         self._due: OrderedDict[str, None] = OrderedDict()
         self._has_due = asyncio.Event()
-        # For each host, the labels of all names in its resolution chain, and the
-        # reverse index. It holds labels, not services, because the catalog decides
-        # which part of a name is the service.
+        # `_labels` maps each host to the DNS labels of all names in its resolution
+        # chain, and `_dependents` is the reverse index. We track labels instead of
+        # service names, because which labels of a name form the service's name depends
+        # on what is in the catalog.
         self._labels: dict[str, tuple[str, ...]] = {}
         self._dependents: dict[str, set[str]] = {}
 
@@ -111,7 +114,9 @@ class OwnHosts:
         self.forget(host)
         labels: set[str] = set()
         for name in names:
-            # Skip the labels that all hosts share, as a service may be called `node`.
+            # Leave out the zone and the label `node` or `service` in front of it. All
+            # hosts have these labels, so a change of a service called `node` would
+            # affect every host.
             own = self._zone.own_labels(name)
             labels.update(_labels_of(name if own is None else ".".join(own[:-1])))
         self._labels[host] = tuple(labels)

@@ -1,9 +1,11 @@
-"""Reads a packet as a question (RFC 1035, and RFC 6891 for EDNS).
+"""Parses a packet as a DNS question (RFC 1035, and RFC 6891 for EDNS).
 
-A plain question has one name, no compression, and no record but EDNS's, so no packet
-is expensive. Its id, its letter case (resolvers choose it at random, "0x20") and EDNS
-options such as cookies make no difference to the records of the answer. Every other
-request gets an error code (RFC 8906), in an answer that is no longer than the request.
+We serve only *plain* questions: one name, no name compression, and no record except the
+EDNS record. That keeps every packet cheap to parse. Every other request gets an error
+code (RFC 8906), in an answer that is no longer than the request.
+
+The records in an answer do not depend on the question's id, on EDNS options such as
+cookies, or on the name's letter case, which resolvers may randomize ("0x20").
 
 ``tests/programs/fuzz/dns_packets.py`` compares this parser with dnspython's.
 """
@@ -19,19 +21,22 @@ import dns.rdataclass
 import dns.rdatatype
 
 HEADER_BYTES = 12
-# Our EDNS record also advertises this size.
+# The largest query that we accept. Our EDNS record advertises this size.
 MAX_QUESTION_BYTES = 1_232
 # RFC 1035: the size that every client accepts over UDP.
 LEAST_UDP_BYTES = 512
-# HAProxy asks for this much, and does not fall back to TCP.
+# The largest answer that we send over UDP. HAProxy asks for this much, and does not
+# fall back to TCP.
 MAX_UDP_BYTES = 8_192
-# The size of the cache of ``Form``s. Clients differ little, so a few dozen are usual.
+# The size of the cache of ``Form`` objects. Most clients use the same flags and
+# options, so the cache usually holds only a few dozen.
 MAX_FORMS = 1_024
 # The bytes after the labels of a name: the root, the type and the class.
 TAIL_BYTES = 5
 
 _MAX_LABEL_BYTES = 63
-# A name has at most 255 bytes with its root.
+# The highest packet offset of a name's final zero byte (the root label). A name has at
+# most 255 bytes, including that byte.
 _LAST_ROOT = HEADER_BYTES + 254
 # Flags, the four counts of the header, type and class.
 _FORM = struct.Struct("!H8sHH")
@@ -97,10 +102,11 @@ def read(packet: bytes) -> tuple[bytes, Form] | None:
 
 
 def is_request(packet: bytes) -> bool:
-    """False for a DNS response, and for text, which parses as hundreds of questions.
+    """False if a packet is a DNS response, or plain text instead of DNS.
 
-    Do not reply to those: the sender's address may be forged, and a server at that
-    address could keep replying to us forever.
+    Text is recognized because its header seems to announce hundreds of questions. Do
+    not reply to either kind of packet: the sender's address may be forged, and a server
+    at that address could keep replying to us forever.
     """
     if len(packet) < HEADER_BYTES:
         return False
@@ -111,7 +117,8 @@ def is_request(packet: bytes) -> bool:
 def read_refused(packet: bytes) -> tuple[bytes, Form]:
     """Read as much as possible of a request that is not a plain question.
 
-    Return its header, with the question if it has exactly one valid one, and its form.
+    Return the bytes to echo in the answer, and the request's ``Form``. The bytes are
+    the header, plus the question if the request has exactly one valid question.
     """
     flags, questions, *records = _HEADER.unpack_from(packet)
     at = asked_bytes = HEADER_BYTES
@@ -134,7 +141,7 @@ def read_refused(packet: bytes) -> tuple[bytes, Form]:
 
 
 def _skip_name(packet: bytes, at: int) -> tuple[int, bool]:
-    """Return where a name ends, and False if it ends in a pointer or is invalid."""
+    """Return the offset after a name, and whether it is uncompressed and valid."""
     while 0 < (length := packet[at]) <= _MAX_LABEL_BYTES:
         at += 1 + length
     return (at + 2, False) if length else (at + 1, True)
@@ -152,7 +159,7 @@ def labels_of(name: bytes) -> tuple[str, ...]:
 
 @lru_cache(MAX_FORMS)
 def _form(fields: bytes) -> Form | None:
-    """Parse a packet without its id, its name and the options of EDNS."""
+    """Parse the bytes of a packet that remain without id, name and EDNS options."""
     if len(fields) not in _COUNTS_BY_SIZE:
         return None
     flags, counts, kind, rdclass = _FORM.unpack_from(fields)
@@ -169,7 +176,7 @@ def _refusal(kind: int, rdclass: int) -> int:
 
 
 def _form_of(flags: int, kind: int, refusal: int, edns: bytes) -> Form:
-    """``edns`` is the request's EDNS record without its options, or empty."""
+    """Build a ``Form``. ``edns`` is the EDNS record without options, or empty."""
     udp_bytes, rest_bytes = LEAST_UDP_BYTES, TAIL_BYTES
     if edns:
         begins, size, _, version, wanted, length = _EDNS.unpack(edns)

@@ -21,7 +21,8 @@ SOA = int(dns.rdatatype.SOA)
 NS = int(dns.rdatatype.NS)
 ANY = int(dns.rdatatype.ANY)
 
-# The labels under the zone: for the targets of SRV records, and for its name server.
+# Two labels under the zone: the targets of SRV records are under `addr`, and `ns` is
+# the zone's name server.
 ADDRESSES_LABEL = "addr"
 SERVER_LABEL = "ns"
 MAX_WEIGHT = 65_535
@@ -47,7 +48,8 @@ class Ring:
     def __init__(self, records: Sequence[bytes]) -> None:
         self.count = len(records)
         self._bytes = b"".join(records)
-        # The records' offsets for two laps, so that a range can wrap around.
+        # The byte offset of each record. The list of records is counted twice, so that
+        # a range can wrap around its end.
         self._starts = array("I", accumulate([*map(len, records)] * 2, initial=0))
 
     @property
@@ -69,7 +71,7 @@ _EMPTY = Ring(())
 
 
 class RecordSet:
-    """The answer to one question. Each use begins one record later.
+    """The records that answer one question. Each answer starts one record later.
 
     ``additional`` is empty, or has the address of each SRV record's target.
     """
@@ -107,8 +109,8 @@ class Renderer:
         self._addresses = addresses.to_digestable()  # Without compression.
         server = f"{SERVER_LABEL}.{zone}."
         self.ns = self._of_apex("NS", server)
-        # The zone is never transferred, so only the last number matters: the TTL for
-        # negative caching.
+        # The zone is never transferred, so only the SOA record's last number matters:
+        # the TTL for negative caching.
         self.soa = self._of_apex(
             "SOA", f"{server} hostmaster.{zone}. 1 3600 600 86400 {ttl_s}"
         )
@@ -133,7 +135,7 @@ class Renderer:
         return RecordSet(records, additional)
 
     def _target(self, address: bytes) -> bytes:
-        """Return the name that spells an address, as Consul does: 0a000001.addr.ZONE"""
+        """Return the name that encodes an address, as in Consul: 0a000001.addr.ZONE"""
         label = address.hex().encode()
         return b"%c%b%b" % (len(label), label, self._addresses)
 
@@ -148,14 +150,17 @@ class Renderer:
 
 
 def _scale_of(weights: set[float]) -> float:
-    """Return the smallest factor with which HAProxy, too, sees the weights' proportion.
+    """Return the factor by which to multiply instance weights to get SRV weights.
 
-    Large weights hurt nginx: after a failure an instance regains one unit of weight per
-    call, and a consistent hash has 160 points per unit.
+    HAProxy divides SRV weights by 256, so the factor must be large enough for the
+    weights' ratio to survive that. It should be no larger, because large weights hurt
+    nginx: after a failure, an instance regains only one unit of weight per call, and a
+    consistent hash needs 160 points per unit.
 
     Reduce the weights to lowest terms, and let the largest be n. The smallest SRV
     weight that HAProxy reads as n is 256 (n - 1) + 1. So 1 : 1 stays 1 : 1, and 1 : 3
-    becomes 171 : 513. A proportion that is too fine for HAProxy gets the whole range.
+    becomes 171 : 513. If HAProxy cannot represent the ratio exactly, the largest weight
+    is scaled to ``MAX_WEIGHT``.
     """
     largest = max(weights)
     for steps in range(1, MAX_WEIGHT // _HAPROXY_STEP + 1):

@@ -14,8 +14,9 @@ from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Lack, Zone
 
 MAX_TCP_BYTES = 65_535
-# If a client accepts this size, a truncated SRV answer is not rotated. HAProxy uses the
-# instances in it as its servers, and would otherwise replace them with every answer.
+# If a client accepts UDP answers of at least this size, a truncated SRV answer always
+# starts at the same record. HAProxy uses the instances in the answer as its servers,
+# and with round robin it would replace its servers after every answer.
 STEADY_BYTES = 4_096
 
 # Takes the packet, the local address at which it arrived, and the client's address.
@@ -36,7 +37,11 @@ _HEADER = struct.Struct("!2sHHHHH")
 
 
 class Responder:
-    """``is_ready`` returns False while this replica does not know the catalog (I10)."""
+    """Builds the answer to each packet.
+
+    ``is_ready`` returns False until this replica has loaded the catalog. Until then,
+    queries get SERVFAIL (invariant I10 in docs/internals/architecture.md).
+    """
 
     def __init__(
         self, zone: Zone, soa: bytes, is_ready: Callable[[], bool], callers: CallerNotes
@@ -55,13 +60,13 @@ class Responder:
     def over_tcp(
         self, packet: bytes, own_address: bytes, client: str = ""
     ) -> bytes | None:
-        """A ``Respond`` whose answers are as large as a message can be."""
+        """Answer a query that came over TCP, with up to ``MAX_TCP_BYTES``."""
         return self.over_udp(packet, own_address, client, MAX_TCP_BYTES)
 
     def over_udp(
         self, packet: bytes, own_address: bytes, client: str = "", max_bytes: int = 0
     ) -> bytes | None:
-        """A ``Respond`` whose answers fit ``max_bytes``, or else the client's limit."""
+        """Answer a query within ``max_bytes``, or else the client's UDP limit."""
         question = questions.read(packet)
         if question is None:
             return self._refuse(packet)
@@ -99,7 +104,8 @@ class Responder:
         self, asked: bytes, form: Form, found: RecordSet, room: int, udp: bool
     ) -> bytes:
         first = found.rotate()
-        # A truncated answer is filled, too: HAProxy uses what it gets.
+        # Even a truncated answer holds as many records as fit, because HAProxy uses
+        # them instead of retrying over TCP.
         answers, records = found.answers.take(first, room)
         flags, additional = _AUTHORITATIVE, 0
         if answers < found.answers.count:
@@ -110,8 +116,8 @@ class Responder:
             # an answer with TC.
             flags |= _TRUNCATED if udp else 0
         elif targets := found.additional.count:
-            # Clients query the targets whose addresses do not fit (RFC 2181, section
-            # 9).
+            # Add as many addresses of SRV targets as fit. Clients look up the remaining
+            # targets themselves (RFC 2181, section 9).
             additional, more = found.additional.take(
                 first % targets, room - len(records)
             )

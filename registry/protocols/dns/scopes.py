@@ -6,8 +6,9 @@ The scope's labels come directly before the zone, in one of these forms:
     default.DC                          a namespace and a datacenter
     [default.ns][.default.ap][.DC.dc]   also a partition; in any order
 
-``DC.peer`` may replace ``DC.dc``, because a link stands for Consul's peering, too. No
-namespace or partition exists but the default one.
+``DC.peer`` may replace ``DC.dc``, because our links to other datacenters also take the
+place of Consul's cluster peering. The only namespace and the only partition are
+``default``.
 """
 
 from collections.abc import Container, Iterator
@@ -22,8 +23,8 @@ def splits(labels: Labels) -> Iterator[tuple[Labels, str]]:
     """Yield each possible split as (labels before the scope, datacenter or "").
 
     A datacenter may have any name, so a name can be split in several ways. The shortest
-    scope comes first. An incomplete scope, such as ``ap.west.dc``, has no labels before
-    it.
+    scope comes first. For a name that is only the end of a scope, such as
+    ``ap.west.dc``, the labels before the scope are empty.
     """
     if labels:
         yield labels[:-1], labels[-1]
@@ -40,7 +41,10 @@ def splits(labels: Labels) -> Iterator[tuple[Labels, str]]:
 
 
 def without_scope(labels: Labels, datacenters: Container[str]) -> Labels:
-    """Remove the longest scope that names no datacenter, or one of ``datacenters``."""
+    """Remove the longest valid scope from the end of a name's labels.
+
+    A scope is valid if it names no datacenter, or one that is in ``datacenters``.
+    """
     found = labels
     for inner, datacenter in splits(labels):
         if not datacenter or datacenter in datacenters:

@@ -64,7 +64,7 @@ class DnsServer(Listener):
         self._tcp: TcpServer | None = None
 
     async def listen(self, where: Address, *, max_connections: int) -> None:
-        """Raises CannotListen."""
+        """Open the UDP and TCP ports, and start answering. Raises CannotListen."""
         udp, tcp = await open_sockets(where)
         self._udp = UdpServer(udp, self.responder.over_udp)
         self._tcp = TcpServer(
@@ -110,7 +110,7 @@ class DnsServer(Listener):
         return {"registry_dns_questions_total": self.responder.answers_by_rcode()}
 
     def counters(self) -> dict[str, float]:
-        """Return the other metrics."""
+        """Return the metrics that have no label."""
         tcp = self._tcp
         cache_bytes = self._names.size_bytes + self._listings.size_bytes
         return {
@@ -125,14 +125,14 @@ class DnsServer(Listener):
 async def open_sockets(where: Address) -> tuple[socket.socket, socket.socket]:
     """Return a socket for UDP and one for TCP. Raises CannotListen.
 
-    ``[::]`` takes IPv4, too.
+    A socket that is bound to ``[::]`` also accepts IPv4.
     """
     with listening.explained(where, "SERVICE_REGISTRY_DNS_BIND", usual_port=8600):
         family, address = await listening.look_up(where)
         with ExitStack() as opened:
             udp = opened.enter_context(socket.socket(family, socket.SOCK_DGRAM))
             tcp = opened.enter_context(socket.socket(family, socket.SOCK_STREAM))
-            # Not for UDP, where it would let two replicas share the port.
+            # Set this only for TCP. With UDP, it would let two replicas share the port.
             tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             for sock in (udp, tcp):
                 if family == socket.AF_INET6:

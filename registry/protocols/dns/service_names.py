@@ -12,7 +12,7 @@ from registry.state.catalog.instances.name_claims import is_claimed, possible_ri
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote
 
-# A search for similar names takes up to a millisecond or two.
+# Limits the searches for similar service names, because each takes 1 to 2 ms.
 MAX_SEARCHES_PER_S = 20
 MAX_SEARCHED_CHARS = 40
 _LETTERS = f"{ascii_lowercase}{digits}-_"
@@ -25,8 +25,9 @@ class ServiceNames:
         self, catalog: Catalog, pacer: Pacer, now_s: Callable[[], float]
     ) -> None:
         self._now_s = now_s
-        # The current second, and the results of its searches for similar names. They
-        # serve as a cache and as a rate limit.
+        # The current second, and the results of the searches for similar names that
+        # were made in this second. The dict is a cache, and its size enforces the rate
+        # limit.
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
@@ -47,14 +48,15 @@ class ServiceNames:
         if MARK in name:
             return ()
         name += link
-        # Most nonexistent names fail the first call, which is the cheaper one.
+        # For most nonexistent names, the cheaper first call already returns nothing.
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
     def have_claim(self, names: Sequence[str], tag: str, sources: set[str]) -> bool:
-        """True unless another service had the DNS name with this tag first.
+        """True if these services may answer for the DNS name that has this tag.
 
-        Stand-ins only get a name that no service here has. The services that could take
-        the name from them are added to ``sources``.
+        They may not if another service had that DNS name first. Failover instances from
+        another datacenter get the name only if no local service has it. In that case,
+        the local services that could claim the name later are added to ``sources``.
         """
         catalog, claims = self._catalog, self._catalog.claims
         if not is_claimed(names[0], tag) or is_remote(names[0]):
@@ -67,17 +69,20 @@ class ServiceNames:
         return any(claims.is_free_for(name, tag) for name in failed_over)
 
     def has_bars(self, name: str) -> bool:
-        """True if a service of this name in lower case has a blocked registration.
+        """True if a service with this lower-case name is blocked from some DNS name.
 
-        Then ``spellings`` also depends on other services, which may claim the name.
+        The result of ``spellings`` then also depends on the other service, which had
+        the DNS name first.
         """
         barred = self._catalog.claims.barred
         return any(each in barred for each in self._spellings.of(name))
 
     def meant_by(self, name: str, claim: str) -> Sequence[str]:
-        """Return the services that a name means, or else those that have vanished.
+        """Return the services that a name refers to.
 
-        ``claim`` is WHOLE if the name may also be a tag and a service; else SPELLING.
+        If there are none, return the services with this name that have lost all their
+        instances. ``claim`` is WHOLE if the name could also be read as ``TAG.SERVICE``,
+        and SPELLING otherwise.
         """
         if names := self.spellings(name):
             return names if self.have_claim(names, claim, set()) else ()
@@ -86,7 +91,10 @@ class ServiceNames:
         return vanished_as(self._catalog, name, claim)
 
     def similar_to(self, name: str) -> tuple[str, ...]:
-        """Return the services that are one typo away, within the search limits."""
+        """Return the services whose names differ from ``name`` by one typo.
+
+        Return nothing if the name is too long, or if the rate limit is reached.
+        """
         if (second := int(self._now_s())) != self._second:
             self._second, self._similar = second, {}
         may_search = len(self._similar) < MAX_SEARCHES_PER_S
@@ -111,7 +119,7 @@ class ServiceNames:
 
 
 def _edits(name: str) -> Iterator[str]:
-    """Yield the name with one letter left out, swapped, added or replaced."""
+    """Yield each variant with one letter left out, swapped, added or replaced."""
     for cut in range(len(name) + 1):
         head, tail = name[:cut], name[cut:]
         yield head + tail[1:]

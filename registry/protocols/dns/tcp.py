@@ -1,7 +1,8 @@
 """DNS over TCP (RFC 7766): length-prefixed messages, answered in order.
 
-Each connection is a task on a bare socket. It reads only when its answers are sent, so
-a client that does not read holds one answer and one buffer of questions.
+Each connection is served by a task that uses the socket directly. The task reads more
+queries only after it has sent all answers. A client that never reads can therefore tie
+up only the memory of one answer and one buffer of queries.
 """
 
 import asyncio
@@ -20,23 +21,25 @@ from registry.protocols.host_addresses import packed_address
 
 # The timeout for receiving a whole query and sending its answer.
 IDLE_S = 10.0
-# The time for answers in one turn of the loop, for all connections together. As for
-# UDP, this is not the pacer's budget.
+# How long all connections together may spend on answers in one iteration of the event
+# loop. As with UDP, this is separate from the pacer's budget for background work.
 TURN_S = 0.001
 
 _READ_BYTES = 4_096
 _LENGTH_BYTES = 2
 # Keep one byte more than the size limit of a query, so that a longer one is detected.
 _KEPT_BYTES = _LENGTH_BYTES + MAX_QUESTION_BYTES + 1
-# The pause after an error that would repeat at once, such as a lack of descriptors.
+# How long to pause after `accept` fails. Errors such as running out of file descriptors
+# would otherwise repeat in a busy loop.
 _ACCEPT_AGAIN_S = 0.05
 
 
 class TcpServer:
-    """Answers at a listening socket, which it owns from now on.
+    """Serves DNS on a listening socket, and takes ownership of that socket.
 
-    Beyond ``max_connections`` the connection that has been idle for longest is closed,
-    so clients that only hold connections keep no others out.
+    When there are more than ``max_connections``, the connection that has been idle for
+    longest is closed. Clients that only hold connections open therefore cannot lock out
+    other clients.
     """
 
     def __init__(
@@ -149,7 +152,7 @@ class TcpServer:
     async def _in_turn(
         self, packet: bytes, address: bytes, client: str
     ) -> bytes | None:
-        """Answer a query, but first yield to the event loop once TURN_S is used up."""
+        """Answer a query. If TURN_S is used up, yield to the event loop first."""
         async with self._turn:
             if self._spent_s >= TURN_S:
                 self._spent_s = 0.0

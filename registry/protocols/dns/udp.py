@@ -1,6 +1,7 @@
-"""DNS over UDP, for a bounded time in each turn of the event loop.
+"""DNS over UDP, for a limited time in each iteration of the event loop.
 
-In a flood the kernel drops what the socket cannot hold, and Raft keeps its turns.
+During a flood of queries, the kernel drops the packets that do not fit into the
+socket's buffer, and Raft still gets its share of the event loop.
 """
 
 import asyncio
@@ -12,10 +13,12 @@ from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
-# The time for answers in one turn of the loop. It is separate from the pacer's budget,
-# because answers are short and must not wait behind long work.
+# How long to spend on answers in one iteration of the event loop. This is separate from
+# the pacer's budget, because answers are quick and must not wait behind long background
+# work.
 TURN_S = 0.001
-# Large enough for bursts, and for long turns of the loop. The system may cap it.
+# The socket's receive buffer. It holds bursts of queries, and the queries that arrive
+# while the event loop is busy. The operating system may cap the size.
 RECEIVE_BUFFER_BYTES = 1024**2
 
 _PKTINFO_BYTES = socket.CMSG_SPACE(20)
@@ -25,7 +28,7 @@ _LINK_LOCAL = b"\xfe\x80"
 
 
 class UdpServer:
-    """Answers at a bound socket, which it owns from now on."""
+    """Serves DNS on a bound socket, and takes ownership of that socket."""
 
     def __init__(self, sock: socket.socket, respond: Respond) -> None:
         self._socket = sock
@@ -54,7 +57,8 @@ class UdpServer:
             while perf_counter() < until_s:
                 self._answer()
         except OSError:
-            # No packet is left, or an answer cannot be sent and its client will retry.
+            # Either no packet is left to read, or sending failed and the client will
+            # retry.
             return
 
     def _answer_one(self) -> None:
@@ -81,7 +85,8 @@ class UdpServer:
                 address = info[8:12]
                 source.append((level, kind, _ANY_INTERFACE + address + address))
             else:
-                # in6_pktinfo: address, interface. Answers may take another interface.
+                # in6_pktinfo: address, interface. Unless the address is link-local, the
+                # answer may leave through any interface.
                 asked = info[:16]
                 address = asked.removeprefix(_MAPPED)
                 interface = info[16:] if asked[:2] == _LINK_LOCAL else _ANY_INTERFACE

@@ -11,8 +11,9 @@ DC is our own datacenter or a linked one, in any form that ``scopes`` reads. The
 parameter ``link`` is the suffix of that datacenter's names in the catalog: `@west`, or
 empty for our own.
 
-A name that only has names below it exists, too (RFC 8020): resolvers ask for
-``service.consul`` first, and would apply an NXDOMAIN for it to all services.
+A name without records still exists if there are names below it (RFC 8020). For example,
+resolvers ask for ``service.consul`` first. If they got NXDOMAIN, they would conclude
+that no service exists.
 """
 
 import re
@@ -54,11 +55,13 @@ NODES_LABEL = "node"
 
 _BRANCHES = (SERVICES_LABEL, NODES_LABEL, ADDRESSES_LABEL)
 _ANY_TAG = ("_tcp", "_udp")
-# Never report these names as typos: Consul's own servers, and the names that systems
-# try with each domain of their search path.
+# Never report these names as mistyped service names. `consul` means Consul's own
+# servers, and operating systems try the other two with each domain of their search
+# path.
 _NO_TYPOS = ("consul", "localhost", "wpad")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
-# The size of the LRU caches for names and addresses, which also hold nonexistent ones.
+# The size of the LRU caches of parsed names and of address records. Unlike
+# `KnownNames`, they also hold names that do not exist.
 _LATEST = 256
 
 
@@ -68,7 +71,7 @@ class Lack(Enum):
     # The name exists, but has no record of this type.
     NO_DATA = "no data"
     NO_NAME = "no name"
-    # This replica cannot tell yet.
+    # This replica does not know yet whether there are records.
     UNKNOWN = "unknown"
 
 
@@ -81,7 +84,7 @@ class _Apex:
 
 
 Found = RecordSet | Lack
-# What a name stands for. Bytes are an IP address.
+# What a DNS name refers to. A `bytes` value is a packed IP address.
 Meaning = NamedInstances | _Node | _Apex | bytes | Lack
 
 
@@ -123,7 +126,7 @@ class Zone:
         return labels[: -len(own)] if labels[-len(own) :] == own else None
 
     def look_up(self, name: bytes, own_address: bytes) -> Meaning:
-        """Return the meaning of a name in the zone that is not ``known``."""
+        """Resolve a name in the zone that is not in the cache (``known``)."""
         labels = self.labels(name)
         if not labels:
             return _Apex()
@@ -155,10 +158,11 @@ class Zone:
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
 
     def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
-        """Return the labels of a name that may spell a tag and a service, if any.
+        """Return the labels of a DNS name that hold a service name and an optional tag.
 
-        The second value is the claim that a service must hold for all these labels to
-        be its name.
+        The labels are empty if the name is not about a service. The second value is the
+        kind of claim (see ``name_claims``) that a service needs for all these labels
+        together to count as its name.
         """
         labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
@@ -176,7 +180,7 @@ class Zone:
         return "" if protocol in _ANY_TAG else protocol[1:]
 
     def services_in(self, labels: tuple[str, ...], claim: str) -> Sequence[str]:
-        """Return the services, even vanished ones, that these labels name."""
+        """Return the services that these labels name, even if they are now down."""
         for cut in range(len(labels)):
             if names := self._services.meant_by(".".join(labels[cut:]), claim):
                 return names
@@ -186,9 +190,9 @@ class Zone:
     def typos_in(self, labels: tuple[str, ...]) -> Sequence[str]:
         """Return the mistyped service name in the labels from ``tag_and_service``.
 
-        It counts as a typo only if it is one label, alone or after a tag of a similar
-        service. Longer names come from search paths, as in
-        ``example.com.service.consul``.
+        A name counts as a typo only if it is a single label, optionally preceded by a
+        tag that a similarly named service has. Longer names come from resolvers' search
+        paths, as in ``example.com.service.consul``.
         """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
@@ -208,7 +212,8 @@ class Zone:
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
-        # The remote datacenter may use the default name, too.
+        # If our datacenter has the default name, the host of a remote instance may
+        # contain that name too.
         if self._datacenter == UNNAMED:
             datacenters.append(UNNAMED)
         inner = scopes.without_scope(labels, datacenters)
@@ -217,7 +222,7 @@ class Zone:
         return inner
 
     def hosts_at(self, labels: tuple[str, ...], datacenter: str) -> tuple[str, ...]:
-        """Return the IP addresses and host names that ``own_labels`` point to."""
+        """Return the IP addresses and host names for labels from ``own_labels``."""
         match self._in_datacenter(labels, set(), datacenter and link_name(datacenter)):
             case bytes() as address:
                 return (str(ip_address(address)),)
@@ -271,9 +276,10 @@ class Zone:
     def _service(
         self, labels: tuple[str, ...], sources: set[str], link: str
     ) -> Meaning:
-        """Resolve a service.
+        """Resolve the labels in front of ``.service`` to instances.
 
-        Names and tags may have dots; the longest usable name wins.
+        Service names and tags may contain dots, so the labels can be split in several
+        ways. The longest service name that matches wins.
         """
         whole, have_claim = ".".join(labels), self._services.have_claim
         names = self._spellings(whole, sources, link)

@@ -1,4 +1,4 @@
-"""What all of Eureka's paths have in common: their spellings, tokens, and errors."""
+"""What all of Eureka's paths have in common: URL variants, tokens and errors."""
 
 import re
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ from registry.http.warnings import bounded
 from registry.protocols.plain_errors import plain_error
 
 PREFIX = "/eureka/"
-# Holds the cause of a 404, because that response has no body.
+# This response header explains a 404, because our 404 responses have no body.
 CAUSE_HEADER = "X-Registry-Cause"
 
 # The base paths of Spring and Netflix. Some clients double the slash at the end.
@@ -37,10 +37,10 @@ _SEND_TOKEN = "Eureka's clients send it in their URL: http://any:TOKEN@HOST/eure
 
 
 def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
-    """Put routes such as ``/apps/{app}`` under each base, also with a final slash."""
+    """Return each route under every base path, with and without a final slash."""
     return [
-        # aiohttp's default pattern refuses braces, which occur in unfilled
-        # placeholders.
+        # aiohttp's default pattern refuses braces in a path segment. Clients send them
+        # if a placeholder in their configuration was not filled in.
         replace(
             route, path=base + _PART.sub(r"{\1:[^/]+}", route.path) + end, is_fast=True
         )
@@ -51,12 +51,18 @@ def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
 
 
 def authorization(request: Request) -> str | None:
-    """Return the header with the token: after Bearer, or as the password of Basic."""
+    """Return the Authorization header.
+
+    It holds the token after ``Bearer``, or as the password of Basic authentication.
+    """
     return request.headers.get("Authorization") or None
 
 
 def refuse_if_partitioned(discovery: Discovery, longest_s: float) -> None:
-    """Raise NoLeader if the leader is long silent, so the client tries elsewhere."""
+    """Raise NoLeader if this replica has not heard from the leader for too long.
+
+    The error makes the client try another replica.
+    """
     silent_s = discovery.silent_ms() / 1000
     if silent_s > longest_s:
         raise NoLeader(
@@ -83,9 +89,10 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
         response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
         return response
     if isinstance(error, RegistrationChanged | ServiceIdTaken):
-        # The write lost every race. eureka-js-client tries again only after a 5xx.
+        # Every attempt lost against a concurrent write. Use 503, because
+        # eureka-js-client retries only after a 5xx.
         status = web.HTTPServiceUnavailable.status_code
     if isinstance(error, NoLeader | TokenUnconfirmed):
-        # After a 503, Spring waits for a second and asks the same server again.
+        # Use 504. After a 503, Spring would wait a second and ask this replica again.
         status = web.HTTPGatewayTimeout.status_code
     return plain_error(error, status, text)

@@ -1,8 +1,9 @@
 """How the catalog stores the registrations of Eureka's clients.
 
-One annotation holds all values that have no field in the catalog. A status override is
-a maintenance with a certain reason. Both are stored in the log, so their names and
-texts never change. Nor do the rules that derive our ids and names from Eureka's.
+One annotation holds all of Eureka's values that have no field in the catalog. A status
+override is stored as a maintenance whose reason starts with ``OVERRIDE_REASON``. The
+annotation's key and that text are stored in the Raft log, so they must never change.
+The rules that derive our ids and names from Eureka's must never change either.
 """
 
 import hashlib
@@ -27,7 +28,8 @@ from registry.state.catalog.instances import name_claims
 from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.wire.fields import NAME, SERVICE_ID
 
-# The catalog reads the application and the VIP addresses in it.
+# The catalog defines this key, because it reads the application name and the VIP
+# addresses from the annotation.
 ANNOTATION = name_claims.EUREKA
 # The prefix of the maintenance reason that marks an override. The status follows.
 OVERRIDE_REASON = "Eureka's status override: "
@@ -41,8 +43,9 @@ _DIGEST_CHARS_OF_NAME = 8
 def service_id_of(app: str, instance_id: str) -> ServiceId:
     """Return our id for an instance, such as ``shop~web-1:shop:8080``.
 
-    Different instances get different ids: only the readable form has a tilde, and its
-    first tilde ends the application. The other form ends with a digest.
+    If that readable form is not a valid id, the id ends with a digest instead. Two
+    instances never get the same id: only the readable form contains a tilde, and its
+    first tilde always marks the end of the application name.
     """
     app = app.upper()
     readable = f"{app.lower()}~{instance_id}"
@@ -53,7 +56,10 @@ def service_id_of(app: str, instance_id: str) -> ServiceId:
 
 
 def short_id_of(registration: Registration) -> str:
-    """Return the id that 0.2.0 gave a registration; empty if it still has that id."""
+    """Return the id that release 0.2.0 would have given a registration.
+
+    Return "" if that is the same as the current id.
+    """
     for key, value in registration.annotations:
         # Few registrations have an alias, so skip decoding the others.
         if key == ANNOTATION and '"alias":' in value and not registration.datacenter:
@@ -66,14 +72,15 @@ def short_id_of(registration: Registration) -> str:
 
 
 def may_be_our_id(text: str) -> bool:
-    """False if ``service_id_of`` never returns such a text."""
+    """False if ``text`` cannot be a result of ``service_id_of``."""
     return "~" in text or len(text) - text.rfind("-") == _DIGEST_CHARS_OF_ID + 1
 
 
 def service_name_of(word: str) -> ServiceName:
-    """Return our name for one virtual address or application: it is in lower case.
+    """Return our service name for a VIP address or an application: its lower case.
 
-    A word that cannot be a name gets a digest, so that it stays apart from others.
+    If that is not a valid service name, its invalid characters are replaced, and a
+    digest is appended so that different words still get different names.
     """
     lower = word.strip().lower()
     if NAME.fullmatch(lower):
@@ -83,7 +90,10 @@ def service_name_of(word: str) -> ServiceName:
 
 
 def names_of(original: Original) -> tuple[ServiceName, ...]:
-    """Return all names under which callers find an instance, its service's first."""
+    """Return all names under which callers find an instance.
+
+    The first is the name of the instance's service in the catalog.
+    """
     words = (
         *original.vip_address.split(","),
         original.app,
@@ -115,7 +125,7 @@ def original_of(described: InstanceDescription) -> Original | None:
 
 
 def machine_of(host: str, original: Original) -> tuple[str, ...]:
-    """Return the field ``machine``, which includes the machine of ``ipAddr``."""
+    """Return the field ``machine``: the host and ``ipAddr``, if the two differ."""
     address = original.ip_address
     if not is_host(address) or is_loopback(address) or is_wildcard(address):
         return ()
@@ -124,7 +134,7 @@ def machine_of(host: str, original: Original) -> tuple[str, ...]:
 
 
 def identity_of(registration: Registration) -> tuple[str, str]:
-    """Return the application and the id by which Eureka's clients know it."""
+    """Return the application and id by which Eureka's clients know a registration."""
     original = original_of(registration)
     if original is None:
         return registration.name.upper(), registration.service_id

@@ -31,10 +31,11 @@ MAX_RENDERINGS = 1_000
 LARGE = 2_000
 REUSE_S = 0.5
 MAX_LARGE = 2
-# Old changes expire from a cached delta at this interval.
+# A cached delta (list of recent changes) is rebuilt at this interval, so that old
+# changes drop out of it.
 DELTA_STEP_S = 10.0
 PIECE_BYTES = 256 * 1024
-# Netflix's server gives the lists of VIP addresses no version.
+# The version in a list for a VIP address. Netflix's server also sends -1 there.
 NO_VERSION = -1
 
 
@@ -50,24 +51,24 @@ class Query:
     readable: tuple[str, ...] | None
     form: Format
     is_gzip: bool
-    # The datacenters whose services are listed, too. Each has a link.
+    # The linked datacenters whose services are listed in addition to ours.
     regions: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class RenderedList:
-    """A body, and the state that it shows."""
+    """A rendered response body, and which version of the data it shows."""
 
     # None if there is no such application.
     pieces: list[bytes] | None
     stamp: Hashable
-    # When the state was taken.
+    # The time at which the data was read for this body.
     taken_s: float
     is_large: bool
 
 
 class Answers:
-    """Renders each list in a task of its own, for which all its clients wait."""
+    """Renders each list in its own task, which all requests for the list share."""
 
     def __init__(
         self, mirror: Mirror, remote: Mirror, clock: Clock, pacer: Pacer
@@ -101,11 +102,15 @@ class Answers:
             answer = await asyncio.shield(self._renderings[query])
             if serves(answer):
                 return answer
-        # Any rendering from here on began after the request, so it is recent enough.
+        # Any rendering that is running now started after this request arrived, so its
+        # result is recent enough.
         return await asyncio.shield(self._renderings.get(query) or self._begin(query))
 
     def version(self, query: Query) -> Hashable:
-        """Return a value that changes with the list, or None if the mirror lags."""
+        """Return a value that changes whenever the list changes.
+
+        Return None if the mirror has not yet applied all changes of the catalog.
+        """
         return self._stamp(query) if self._is_settled(query) else None
 
     def current(self, query: Query) -> RenderedList | None:
@@ -173,11 +178,13 @@ class Answers:
         else:
             state = State(mirror.find(query.term), NO_VERSION)
         pieces: list[bytes] = []
-        await self._lane.pause()  # Many renderings may have waited for the mirror.
+        # Pause first, because many renderings may have just woken up together.
+        await self._lane.pause()
         async for _ in self._lane.paced(_steps(query, state, remote, pieces)):
             pass
         if pieces and query.is_gzip:
-            pieces = await gzip(pieces)  # The plain list may be too large to keep.
+            # Cache only the compressed list, because the plain one may be too large.
+            pieces = await gzip(pieces)
         return RenderedList(pieces or None, stamp, taken_s, is_large)
 
 
@@ -205,6 +212,6 @@ def _steps(
 
 def _may_read(readable: tuple[str, ...] | None) -> MayRead:
     if readable is None:
-        return bool  # No name is empty.
+        return bool  # True for every name, since names are never empty.
     grant = Grant("", {Permission.DISCOVER: readable})
     return cache(lambda service: grant.allows(Permission.DISCOVER, service))

@@ -41,7 +41,11 @@ _ESCAPED_IN_NAME = re.compile(f"^[^{_LETTERS}]|[^{_LETTERS}0-9.-]")
 
 
 class Format(Protocol):
-    """The parts of a document. ``instance_end`` closes ``instance`` with the action."""
+    """Renders the parts of a document as JSON or as XML.
+
+    ``instance`` and ``kept`` leave the instance's element open. ``instance_end`` adds
+    the delta action and closes the element.
+    """
 
     content_type: str
     separator: bytes
@@ -206,7 +210,10 @@ def _port(number: int, *, is_enabled: bool) -> dict[str, object]:
 
 
 def _data_center(said: Original) -> dict[str, object]:
-    """Use only known classes and names, or a Java client fails on the whole list."""
+    """Return ``dataCenterInfo``, using only classes and names that Eureka knows.
+
+    With any other class or name, a Java client fails to parse the whole list.
+    """
     if said.data_center_name == "Amazon":
         return {
             "@class": "com.netflix.appinfo.AmazonInfo",
@@ -227,7 +234,7 @@ def _metadata(registration: Registration, said: Original) -> _Texts:
     texts = _Texts({k: as_text(value) for k, value in registration.metadata.items()})
     texts.update(said.more_metadata)
     if all(key != ANNOTATION for key, _ in registration.annotations):
-        # Spring's load balancer reads the zone and the weight here.
+        # Spring's load balancer reads the zone and the weight from the metadata.
         weight = "" if registration.weight == 1 else str(registration.weight)
         own = {"zone": registration.zone, "weight": weight, **labels_of(registration)}
         texts.update({key: text for key, text in own.items() if text})
@@ -266,9 +273,10 @@ def _escaped(found: re.Match[str]) -> str:
 
 @lru_cache(1_024)
 def _name(key: str) -> str:
-    """Return a key as XStream's ``XmlFriendlyNameCoder`` writes it and reads it back.
+    """Escape a metadata key as an XML name, like XStream's ``XmlFriendlyNameCoder``.
 
-    Unlike XStream, we escape colons: other parsers would see an unknown namespace.
+    Unlike XStream, we also escape colons, because other XML parsers would take the text
+    before a colon for an unknown namespace.
     """
     return _ESCAPED_IN_NAME.sub(_escaped_in_name, key)
 

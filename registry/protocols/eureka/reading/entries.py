@@ -17,7 +17,7 @@ from registry.state.catalog.instances.name_claims import SPELLING
 from registry.state.catalog.views import Catalog, is_listed
 from registry.support.names.remote_names import is_remote, plain_name, remote_name
 
-# The application and the id.
+# Eureka's application name and instance id.
 Identity = tuple[str, str]
 # The host name and the port.
 Address = tuple[str, int]
@@ -38,14 +38,17 @@ class Sighting(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def changed_ms(self) -> int:
-        """The wall time of its registration or of its status, whichever is later."""
+        """The wall time of the instance's registration or last status change.
+
+        Whichever is later counts.
+        """
         return max(self.instance.registration.registered_at_ms, self.instance.since_ms)
 
 
 class Names(msgspec.Struct, frozen=True, gc=False):
     """The names by which clients find and identify an instance."""
 
-    # The permissions of tokens refer to this name.
+    # Our name for the service. The permissions of tokens refer to this name.
     service: str
     # The Java clients and py-eureka-client identify instances by this.
     identity: Identity
@@ -53,27 +56,29 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     address: Address
     vips: str
     secure_vips: str
-    # A second id that works in paths; usually empty.
+    # A second instance id that clients may use in URL paths. Usually empty.
     alias: str = ""
-    # A service of another token that had the application's name first; usually empty.
+    # If another token's service had this application name first: that service's name.
+    # Usually empty.
     senior: str = ""
     # The datacenter from which a link copied the instance. Empty if it is local.
     datacenter: str = ""
 
     @property
     def is_stand_in(self) -> bool:
-        """True if it is a copy under the name of a service that is failed over."""
+        """True if this is another datacenter's instance, serving in a failover."""
         return bool(self.datacenter) and not is_remote(self.service)
 
     def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
-        """True if a client with these permissions gets the instance."""
+        """True if a client with these permissions may see the instance."""
         return may_read(self.service) and not (self.senior and may_read(self.senior))
 
 
 class Mirrored(msgspec.Struct, gc=False):
-    """An entry of the mirror.
+    """One instance in the mirror, our copy of the catalog in Eureka's terms.
 
-    A change replaces it; only its cached texts are mutable.
+    When the instance changes, the entry is replaced. Only the cached JSON and XML are
+    filled in later.
     """
 
     sighting: Sighting
@@ -83,7 +88,7 @@ class Mirrored(msgspec.Struct, gc=False):
     changed_s: float
     # True if no client can have seen an earlier state of the instance.
     is_new: bool = False
-    # The revision of the mirror when it got this entry.
+    # The mirror's revision number at the time when this entry was added.
     revision: int = 0
     # The cached renderings for lists. They are empty until a client asks.
     json: bytes = b""
@@ -105,7 +110,11 @@ def sighting_at(catalog: Catalog, key: InstanceKey) -> Sighting | None:
 def entry_of(
     sighting: Sighting, changed_s: float, *, is_spare: bool = False
 ) -> Mirrored:
-    """Build an entry. ``is_spare`` means it has weight 0 and others take the calls."""
+    """Build a mirror entry.
+
+    ``is_spare`` means that the instance has weight 0 while other instances have a
+    positive weight. Such an instance is shown as OUT_OF_SERVICE.
+    """
     registration = sighting.instance.registration
     said = described(registration)
     names = Names(
@@ -149,14 +158,15 @@ def described(registration: Registration) -> Original:
 
 
 def _original_of_copy(copy: Registration) -> Original | None:
-    """Return a copy's original data, with its datacenter added to the instance id.
+    """Return the Eureka data of an instance copied from another datacenter.
 
-    Ids can repeat between datacenters, and clients keep only one instance for each id.
+    The datacenter's name is added to the instance id, because ids can repeat between
+    datacenters, and clients keep only one instance for each id.
     """
     try:
         said = original_of(copy)
     except msgspec.DecodeError:
-        return None  # The source may run another version.
+        return None  # The other datacenter may run a release with another format.
     if said is None:
         return None
     instance_id = remote_name(said.instance_id, copy.datacenter)
@@ -169,7 +179,10 @@ def _seniors(registration: Registration) -> dict[str, str]:
 
 
 def _without_barred_vips(said: Original, registration: Registration) -> Original:
-    """Remove blocked VIP addresses, because clients group instances by them."""
+    """Remove the VIP addresses that another service had first.
+
+    Clients group instances by VIP address, and would mix the two services.
+    """
     if not registration.bars:
         return said
     return said.without_vips(_seniors(registration).keys() - {said.app.lower()})

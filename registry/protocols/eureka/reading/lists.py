@@ -14,7 +14,7 @@ from registry.protocols.eureka.reading.entries import Address, Identity, Mirrore
 from registry.protocols.eureka.reading.mirror import State
 from registry.state.catalog.indexes import stands_for
 
-# The instances to handle between two yields.
+# How many instances are processed between two yields.
 STEP = 50
 
 type Steps[T] = Generator[None, None, T]
@@ -32,7 +32,7 @@ class DeltaAction(StrEnum):
 
 ADDED, MODIFIED, DELETED = DeltaAction.ADDED, DeltaAction.MODIFIED, DeltaAction.DELETED
 
-# Instances of one application, with one action.
+# Instances of one application that all have the same delta action.
 Run = tuple[DeltaAction, list[Mirrored]]
 Application = tuple[str, list[Run]]
 
@@ -43,13 +43,16 @@ class ApplicationList:
 
     version: int
     hashcode: str
-    # Each application is built only when it is rendered, to spare the garbage
-    # collector.
+    # A lazy iterator: each application is built only when it is rendered, so that the
+    # garbage collector has fewer live objects to scan.
     applications: Iterator[Application]
 
 
 def with_regions(ours: State, remote: State, regions: Collection[str]) -> Steps[State]:
-    """Add the copies of some datacenters. They replace the stand-ins from there."""
+    """Add the instances of the linked datacenters that are named in ``regions``.
+
+    Failover instances from those datacenters are dropped, to avoid duplicates.
+    """
 
     def joined(
         own: Sequence[Mirrored], copies: Sequence[Mirrored]
@@ -83,14 +86,15 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """List each recently changed instance once, in its current state.
 
-    If some changes are unknown, list all instances. A client's copy can then be wrong
-    only by having extra instances. The hash reveals that, and the client fetches the
-    full list.
+    If the mirror may have missed recent changes, list all instances. The client's list
+    can then be wrong only by containing deleted instances. The client detects that from
+    the hash code, and fetches the full list.
 
-    Deleted instances come late in each application: when a Java client meets an
-    application that it lacks, it takes all of that application's instances, including
-    deleted ones that it has already passed. But an instance at the address of a deleted
-    instance comes last, for clients that identify instances by address.
+    Within each application, deleted instances come after added and modified ones. The
+    reason is that when a Java client meets an application that it does not know, it
+    copies all of that application's instances, including deleted ones that it has
+    already processed. One exception: an instance at the address of a deleted instance
+    comes after the deletion, because some clients identify instances by address.
     """
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -129,15 +133,17 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """Delete all instances of each changed application, then add the current ones.
 
-    This works around eureka-js-client 4.5. That client ignores the hash and never
-    fetches the full list again. It identifies instances by address, and keeps a
-    MODIFIED instance that is DOWN. It also modifies or deletes the first instance of an
-    application instead of the one that it found. So all lists are sorted by address,
-    which makes the intended instance the first.
+    This works around bugs in eureka-js-client 4.5:
 
-    Of several instances at one address, the client adds the first that is UP. Its lists
-    by VIP address mix applications, so a deletion may hit an instance of another
-    application at that address. Such instances are added again.
+    - It ignores the hash code, and never fetches the full list again.
+    - It identifies instances by address. If several instances share an address, it adds
+      the first one that is UP.
+    - It keeps a MODIFIED instance even if the instance is DOWN.
+    - It modifies or deletes an application's first instance instead of the matching
+      one. We sort all lists by address, so that the matching instance is always the
+      first.
+    - Its lists by VIP address mix applications, so a deletion may remove another
+      application's instance at the same address. We add such instances again.
     """
     shown, hidden = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -171,10 +177,10 @@ def parts[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
 
 
 def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
-    """Rank instances that have the same identity. Clients get only the highest.
+    """Rank instances with the same application and id. Clients get only the highest.
 
-    The newest wins, unless it is from another datacenter, or a service of another token
-    had its name first.
+    A local instance ranks above one from another datacenter. Next, an instance ranks
+    lower if another token's service had its name first. Otherwise the newest wins.
     """
     registration = entry.sighting.instance.registration
     is_ours = not entry.names.datacenter

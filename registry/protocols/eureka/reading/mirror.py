@@ -1,12 +1,13 @@
 """A mirror of the catalog as Eureka entries, including recently deleted ones.
 
-The mirror is idle until the first read. From then on it sees every state of every
-instance, even a state that lasts for a single entry of the log: a client may have got
-that state from another replica.
+The mirror is idle until the first read. From then on it records every state of every
+instance, even a state that lasts for only one log entry. A client may have seen that
+state on another replica, and then needs a delta that corrects it.
 
-It includes the stand-ins of the services that are failed over. Stand-ins cannot be
-looked up by id, and they lose each application name and VIP address under which a local
-instance is listed.
+The mirror includes *stand-ins*: instances of another datacenter that serve a service
+during a failover. A stand-in cannot be looked up by id. While a local instance is
+listed under one of a stand-in's application or VIP names, the stand-in is not listed
+under that name.
 """
 
 import asyncio
@@ -47,15 +48,17 @@ DELTA_S = 180.0
 MAX_DELETED = 20_000
 # If more changes than this are waiting, the mirror rereads the catalog instead.
 MAX_WAITING = 100_000
-# The same limit for one log entry, whose changes are all queued without a pause.
+# The mirror also rereads the catalog if one log entry changes more instances than this,
+# because queueing them all at once would block the event loop.
 MAX_CHANGES_AT_ONCE = 50_000
-# How far back the catalog's history is searched for deleted instances. Its times come
-# from other clocks, so this is well beyond ``DELTA_S``.
+# How far back the catalog's history is searched for deleted instances. This is much
+# longer than ``DELTA_S``, because the history's timestamps come from other machines'
+# clocks.
 RECALLED_MS = 900_000
 
 
 class By(StrEnum):
-    """What instances are looked up by."""
+    """The kinds of name by which a client can look up instances."""
 
     APP = "application"
     ID = "instance"
@@ -63,7 +66,7 @@ class By(StrEnum):
     SECURE_VIP = "secure VIP address"
 
 
-# What ``term_of`` returns.
+# A lookup key, such as "application:SHOP". See ``term_of``.
 Term = str
 
 
@@ -73,14 +76,15 @@ class State:
 
     entries: list[Mirrored]
     version: int
-    # Only for deltas: the deleted entries, oldest first, and when the delta begins.
+    # Only for deltas: the deleted entries, oldest first, and the time from which
+    # changes are included.
     deleted: Sequence[Mirrored] = ()
     since_s: float = inf
     is_complete: bool = True
 
 
 class Mirror(Listener):
-    """Follows the catalog. Wait for ``settle`` before each read."""
+    """Keeps the mirror up to date with the catalog. Await ``settle`` before a read."""
 
     def __init__(
         self,
@@ -95,22 +99,26 @@ class Mirror(Listener):
         self._max_deleted = max_deleted
         self._is_used = False
         self._entries: dict[InstanceKey, Mirrored] = {}
-        # The entries by term and then by revision, oldest first. With tuples as keys,
-        # the garbage collector would have to visit all these dicts.
+        # Maps a lookup key to its entries by revision, oldest first. The inner keys are
+        # ints, because with tuples the garbage collector would have to visit all these
+        # dicts.
         self._found: dict[Term, dict[int, Mirrored]] = {}
-        # Deleted entries by their names, oldest first. Clients identify instances by
-        # names, not by keys: an instance may get new names, or keep its names under a
-        # new key.
+        # Deleted entries by their Eureka names, oldest first. They are not stored by
+        # catalog key, because clients know instances only by those names. An instance
+        # can get new names under the same key, or keep its names under a new key.
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
-        # For each ``_group_of``: how many listed instances have a weight above 0, and
-        # which have weight 0. As in DNS, the instances with weight 0 are a reserve.
+        # For each group of instances (see ``_group_of``): the number of listed
+        # instances with a positive weight, and the listed instances with weight 0. As
+        # in DNS, the latter are a reserve, used only if the group has no others.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
         # How many of our own instances are listed under an application or VIP address.
         self._served: Counter[Term] = Counter()
-        # The stand-ins, by the terms that they have at their source.
+        # Maps a lookup key to the stand-ins (failover instances) that have this name in
+        # their own datacenter.
         self._stand_ins: dict[Term, set[InstanceKey]] = {}
-        # The work that is left, in the order in which it is done.
+        # The pending work: first the queued changes, then a full scan of the catalog,
+        # and then `_due`.
         self._waiting: deque[tuple[InstanceKey, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
         # The entries to recompute, because entries that they depend on have changed.
@@ -118,9 +126,10 @@ class Mirror(Listener):
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
         self.is_settled = self._is_settled.is_set
-        # Changes before this time may be unknown.
+        # The mirror may have missed changes that happened before this time.
         self._known_since_s = inf
-        # The index of the last change of an instance: the same on every replica.
+        # The Raft index of the last change of an instance. It is the same on every
+        # replica.
         self._version = 0
         # Rises with every change of the mirror.
         self._revision = 0
@@ -139,22 +148,31 @@ class Mirror(Listener):
         return self._known_since_s <= self._clock.now_s() - DELTA_S
 
     def stamp(self, term: Term | None) -> Hashable:
-        """Return a value that changes with ``find(term)``, or with ``state()``."""
+        """Return a value that changes whenever the result of ``find(term)`` changes.
+
+        If ``term`` is None, the value changes whenever any entry does.
+        """
         if term is None:
             return self._revision
         found = self._found.get(term, {})
         return len(found), next(reversed(found), 0)
 
     def size(self, term: Term | None) -> int:
-        """Return how many entries have this term, or the total if it is None."""
+        """Return how many entries have this lookup key.
+
+        With None, count all entries.
+        """
         return len(self._entries if term is None else self._found.get(term, ()))
 
     def find(self, term: Term) -> list[Mirrored]:
-        """Return the entries with an application, an id or a VIP address."""
+        """Return the entries for a lookup key: an application, id or VIP address."""
         return list(self._found.get(term, {}).values())
 
     def services(self, term: Term, may_read: Callable[[str], bool]) -> set[str]:
-        """Return the services of a term's first 20 entries that a client may see."""
+        """Return the names of the services under a lookup key that a client may see.
+
+        Only the first 20 entries are examined.
+        """
         first = islice(self._found.get(term, {}).values(), 20)
         return {e.names.service for e in first if e.names.is_shown_to(may_read)}
 
@@ -181,7 +199,7 @@ class Mirror(Listener):
             self._work(self._lane.grace())
 
     def restored(self) -> None:
-        """Reread the whole catalog. The changes since the last state are unknown."""
+        """Reread the whole catalog, because the mirror may have missed changes."""
         if self._is_used:
             self._known_since_s = self._clock.now_s()
             self._version = self._catalog.instances.removal_index
@@ -191,7 +209,7 @@ class Mirror(Listener):
             self._work(self._lane.grace())
 
     async def run(self) -> None:
-        """Do the work that did not fit into the listener's call.
+        """Do the work that ``instances_changed`` and ``restored`` had no time for.
 
         Runs until cancelled.
         """
@@ -244,13 +262,15 @@ class Mirror(Listener):
         yield from self._recall_deletions()
 
     def _recall_deletions(self) -> Iterator[None]:
-        """Restore recent deletions from the catalog's history.
+        """Fill the list of deleted entries from the catalog's history.
 
-        Only eureka-js-client needs them, because it never fetches the full list again.
+        Only eureka-js-client needs these older deletions, because it never fetches the
+        full list again.
         """
         catalog, after_ms = self._catalog, self._clock.wall_ms() - RECALLED_MS
         failed_over = set(catalog.failovers.entries)
-        # Local services come first, because their history records their failovers.
+        # Scan local services first. Their history shows which services failed over, and
+        # only those services' remote instances matter.
         for name in sorted(catalog.history.names(), key=is_remote):
             if is_remote(name) and plain_name(name) not in failed_over:
                 continue
@@ -267,9 +287,10 @@ class Mirror(Listener):
                 yield
 
     def _recall(self, instance: Instance) -> None:
-        """Record a deletion.
+        """Record an instance as deleted.
 
-        A copy is recorded as a stand-in, as it may have been one.
+        An instance from another datacenter is recorded under the local service's name,
+        because clients may have seen it there during a failover.
         """
         names = (entry := entry_of(Sighting(instance), -inf)).names
         if is_remote(names.service):
@@ -279,7 +300,10 @@ class Mirror(Listener):
         self._delete(entry)
 
     def _changed_s(self, sighting: Sighting | None) -> float:
-        """Estimate when an instance changed, from wall time. An error is harmless."""
+        """Estimate the monotonic time of an instance's last change from its wall time.
+
+        A wrong estimate is harmless.
+        """
         age_ms = self._clock.wall_ms() - sighting.changed_ms if sighting else 0
         return self._clock.now_s() - max(0, age_ms) / 1000
 
@@ -361,7 +385,7 @@ class Mirror(Listener):
                 self._due.update(self._stand_ins.get(term, ()))
 
     def _admit_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
-        """Strip a new stand-in of the names under which local instances are listed."""
+        """Index a new failover instance, and drop names that local instances use."""
         names, served = entry.names, self._served
         for term in _called_terms(names):
             self._stand_ins.setdefault(term, set()).add(key)
@@ -372,8 +396,8 @@ class Mirror(Listener):
 
         app, instance_id = names.identity
         if term_of(By.APP, app) in served:
-            # Rename the application instead, so that callers can still find the
-            # stand-in by its other names.
+            # An instance must have an application, so rename it instead of removing it.
+            # Callers can still find the instance by its other names.
             app = remote_name(app, names.datacenter).upper()
         entry.names = replace(
             names,
@@ -389,7 +413,7 @@ class Mirror(Listener):
                 del self._stand_ins[term]
 
     def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
-        """Add (1) or remove (-1) an entry in the weighted counts or the reserves."""
+        """Add (1) or remove (-1) an entry in ``_weighted`` or ``_reserves``."""
         service = _group_of(entry.sighting)
         if _is_reserve(entry.sighting):
             reserves = self._reserves.setdefault(service, set())
@@ -447,7 +471,7 @@ def _called_terms(names: Names) -> set[Term]:
 
 
 def _group_of(sighting: Sighting) -> str:
-    """Return a key that groups the instances that share the calls for a name."""
+    """Return a key that is equal for instances that share the calls to one name."""
     registration = sighting.instance.registration
     is_barred = registration.bars and barred_by(registration)
     return f"barred {registration.name}" if is_barred else registration.name.lower()

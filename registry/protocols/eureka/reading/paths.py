@@ -1,4 +1,4 @@
-"""The paths that read. A token sees only the services that it may discover."""
+"""Eureka's GET paths. A client sees only the services that it may discover."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable
@@ -28,8 +28,9 @@ from registry.state.catalog.records import instance_key
 from registry.support.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
-# Without a leader, deltas are refused after this time. It is the clients' default
-# polling interval, so by then they have fetched the last change.
+# A replica refuses deltas once it has had no leader for this long. The value is the
+# clients' default polling interval, so by then they have fetched the last change that
+# this replica knows.
 DELTAS_WITHOUT_LEADER_S = 30.0
 
 Handler = Callable[[Request], Awaitable[Reply]]
@@ -76,16 +77,17 @@ class Reads:
             self._answers.close()
 
     async def resolve_alias(self, request: Request, app: str, alias: str) -> str | None:
-        """Return the id of the only instance that a write with this alias can mean.
+        """Return the id of the instance that has this alias (second id), or None.
 
-        If several instances at one address match, return the newest. The others are its
-        earlier runs.
+        If several instances at one address match, return the newest, because the others
+        are earlier runs of the same process. If instances at different addresses match,
+        raise UnknownServiceId.
         """
         try:
             async with asyncio.timeout(self._context.config.request_deadline_seconds):
                 await self._mirror.settle()
         except TimeoutError:
-            return None  # After a 404 the client registers again.
+            return None  # The caller responds with 404, and the client registers again.
         found = [
             entry
             for entry in self._mirror.find(term_of(By.ID, alias))
@@ -117,13 +119,16 @@ class Reads:
         return await self._list(replace(_query(request), regions=_regions(request)))
 
     async def _delta(self, request: Request) -> Reply:
-        # Java's clients poll one server until it fails, wherever their heartbeats go.
-        # A client that asks for a delta has a list, and keeps it if all servers fail.
+        # Java's clients poll the same server until it fails, even if their heartbeats
+        # go to another server, so a partitioned replica must refuse. That is safe: a
+        # client that asks for a delta already has a list, and keeps it if all servers
+        # fail.
         refuse_if_partitioned(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = replace(_query(request), regions=_regions(request))
-        # Only eureka-js-client asks for JSON without a User-Agent. Its kind of delta is
-        # also correct for other clients.
+        # Only eureka-js-client asks for JSON without a User-Agent. A wrong guess is
+        # harmless, because the delta built for that client is also correct for other
+        # clients.
         is_js = query.form is JSON and "User-Agent" not in request.headers
         select = lists.replacing_delta if is_js else lists.delta
         return await self._list(replace(query, select=select, is_delta=True))
@@ -152,7 +157,10 @@ class Reads:
         return reply
 
     def _linked(self, query: Query) -> Query:
-        """Drop the regions without a link. A cached read must do so each time."""
+        """Remove the regions that are not linked datacenters from a query.
+
+        Links can change, so this is also done each time a cached response is reused.
+        """
         if not query.regions:
             return query
         linked = self._context.catalog.failovers.datacenters()

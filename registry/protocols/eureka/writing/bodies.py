@@ -17,14 +17,16 @@ from registry.http.problems import MAX_BODY_BYTES, body_too_large
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import Warn, ignore
 
-# An instance with the largest metadata that we accept has about 150 elements.
+# Limits the size of an XML body. An instance with the largest metadata that we accept
+# has about 150 elements.
 MAX_XML_ELEMENTS = 1_000
 MAX_XML_DEPTH = 8
 
 _GZIP = 16 + zlib.MAX_WBITS
-# XML may begin with a byte order mark, also that of UTF-16.
+# Detects an XML body, which may begin with a UTF-8 or UTF-16 byte order mark.
 _XML = re.compile(rb"[\xef\xbb\xbf\xfe\xff\x00\s]*<")
-# How XStream, with which Java's clients write XML, escapes the names of elements.
+# Matches the escapes in element names. Java's clients write XML with XStream, which
+# escapes some characters this way.
 _ESCAPE = re.compile(r"__|_-|_\.(?!d[89a-f])[0-9a-f]{4}")
 _ESCAPED = {"__": "_", "_-": "$"}
 
@@ -52,7 +54,7 @@ def document_of(body: bytes, warn: Warn = ignore) -> Fields:
     try:
         return json_object(body)
     except InvalidJson:
-        # Eureka stops reading at the end of the object.
+        # Like Eureka's server, ignore any text after the end of the JSON object.
         with suppress(ValueError, RecursionError, InvalidJson):
             text = body.decode().lstrip()
             _, end = json.JSONDecoder().raw_decode(text)
@@ -79,7 +81,7 @@ class _XmlReader:
         parser.CharacterDataHandler = self._text
         parser.EndElementHandler = self._end
         try:
-            # Scripts often have a line break before the declaration.
+            # Strip leading whitespace: scripts often send a line break before `<?xml`.
             parser.Parse(body.removeprefix(BOM_UTF8).lstrip(), True)
         except expat.ExpatError as error:
             raise MalformedRequest(f"the body is not valid XML: {error}") from error

@@ -27,10 +27,11 @@ from registry.protocols.writes import ROUTINE_WRITE, WRITE, Permissions, by_our_
 from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
-# Clients send these options routinely. Where our handlers ignore one, so does Netflix's
-# server, unless the request comes from a peer.
+# Clients send these query options routinely, so they cause no warning. Netflix's server
+# ignores them on the same paths as we do, except in requests from other Eureka servers.
 _REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
-# A replica that has committed a heartbeat this recently is not partitioned.
+# Skip the check for a partition if this replica has committed a heartbeat within this
+# many seconds.
 _FRESH_S = 0.1
 # Module-level aliases, because looking up an enum member is slow.
 _DOWN, _REGISTER = EurekaStatus.DOWN, Permission.REGISTER
@@ -62,7 +63,8 @@ class Writes:
 
     async def _register(self, request: Request) -> Reply:
         app = request.match_info["app"]
-        # For the audit log and `registry why`, also if the body is refused.
+        # Set the subject early, so that the audit log and `registry why` have it even
+        # if the body is refused.
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
         noted = partial(warn, request)
         _warn_of_options(request)
@@ -76,7 +78,7 @@ class Writes:
             sent = await writer.with_secrets(sent)
         wanted = request_of(sent, noted)
         subject["host"] = wanted.host
-        # This check warns if other machines cannot reach the host.
+        # Called only for its warning about a host that other machines cannot reach.
         peer = request.remote or ""
         by_our_rule("host", wanted.host, "hostName", noted, peer)
         await writer.register(sent, wanted)
@@ -158,7 +160,11 @@ class Writes:
         return Reply()
 
     def _writer(self, request: Request, instance_id: str) -> Writer:
-        """Call this after the body has arrived, because the deadline begins now."""
+        """Create the ``Writer`` for a request.
+
+        Call this only after the body has arrived, because it starts the write's
+        deadline.
+        """
         app, context = request.match_info["app"], self._context
         noted = partial(warn, request)
         writer = Writer(context, app, instance_id, Permissions(request), noted)
@@ -169,10 +175,11 @@ class Writes:
     def _refuse_if_partitioned(self) -> None:
         """Refuse at once if this replica is partitioned, so that clients try another.
 
-        Spring abandons a heartbeat that outlasts its interval, and keeps this replica.
+        Waiting for the deadline would not work: Spring abandons a heartbeat that takes
+        longer than its interval, and sends the next one to the same replica.
         """
         context = self._context
-        # Check this first, because the view is costly.
+        # Test `is_holding` first, because the test for a partition is more expensive.
         if not context.registrar.is_holding():
             longest_s = context.config.request_deadline_seconds
             refuse_if_partitioned(context.discovery, longest_s)

@@ -1,9 +1,9 @@
 """Parses the instance that a Eureka client sends. No I/O. Raises InvalidField.
 
 Null and an empty string mean absent. Numbers and booleans may be sent as strings, and
-the reverse. A warning names each value that is ignored or changed, except the values
-that Eureka's server always sets itself: clients send back everything that they have
-read.
+strings as numbers or booleans. Each value that we ignore or change causes a warning.
+Fields that Eureka's server sets itself cause no warning, because clients send back
+everything that they have read.
 """
 
 import re
@@ -33,7 +33,8 @@ MAX_TEXT_LENGTH = 512
 _MAX_JAVA_INT = 2**31 - 1
 _MAX_JAVA_LONG = 2**63 - 1
 _PLAIN_TIME = re.compile(r"[0-9]{13}").fullmatch
-# Java's clients fail on the whole list if one instance names another data center.
+# The only valid data center names. Java's clients fail to parse the whole list if one
+# instance has any other name.
 _DATA_CENTERS = {name.lower(): name for name in ("MyOwn", "Amazon", "Netflix")}
 _AMAZONS_CLASS = "com.netflix.appinfo.AmazonInfo"
 _OTHER_CLASSES = (
@@ -60,7 +61,7 @@ class SentInstance:
     metadata: Mapping[str, str]
     # The TTL of the registration.
     lease_s: float
-    # Used only if the instance has no override yet.
+    # The status override in the body. Used only if the instance has no override yet.
     override: EurekaStatus | None = None
 
 
@@ -78,10 +79,11 @@ class _Object:
         self._prefix = name and f"{name}."
         self._warn = warn
         self._sent = _mapping(value, name, warn)
-        # The keys that were asked for, in lower case.
+        # The keys that the parser has read so far, in lower case.
         self._known = {"@class"}
         pairs = self._sent.items()
-        # Steeltoe has both overriddenStatus and overriddenstatus.
+        # Steeltoe sends both overriddenStatus and overriddenstatus, so a null must not
+        # overwrite the other spelling's value.
         self._fields = {key.lower(): item for key, item in pairs if item is not None}
 
     def get(self, key: str) -> object:
@@ -90,7 +92,7 @@ class _Object:
         return None if _is_absent(value) else value
 
     def has_exactly(self, key: str) -> bool:
-        """True if the key is there in this letter case, which Eureka demands."""
+        """True if the key is present in this exact letter case, as Eureka needs."""
         return self._sent.get(key) is not None
 
     def warn(self, key: str, what: str) -> None:
@@ -172,7 +174,7 @@ class _Object:
         return used
 
     def texts(self, key: str) -> dict[str, str]:
-        """Return a map without the type that Jackson writes into it."""
+        """Return a map of strings, without the key ``@class`` that Jackson adds."""
         pairs = _mapping(self.get(key), self._prefix + key, self._warn).items()
         if nulls := [shown(name) for name, value in pairs if value is None]:
             self.warn(key, f"loses the keys whose value is null: {', '.join(nulls)}")
@@ -239,15 +241,16 @@ def _override(sent: _Object) -> EurekaStatus | None:
 
 
 def _lease(sent: _Object) -> _Lease:
-    """A lease lasts for its duration or two renewal intervals, whichever is longer.
+    """Parse ``leaseInfo``.
 
-    Netflix's server keeps a lease for twice its duration, so people run clients that
-    renew only once per duration.
+    Our lease lasts for the client's duration or for two renewal intervals, whichever is
+    longer. Netflix's server keeps a lease for twice its duration, so some clients renew
+    only once per duration, and would otherwise expire here.
     """
     duration_s = sent.seconds("durationInSecs") or DEFAULT_LEASE_S
     said_s = sent.seconds("renewalIntervalInSecs")
-    # If a client sends only a short duration, it cannot be renewing at the default
-    # interval.
+    # If a client sends a short duration but no interval, assume that it renews once per
+    # duration.
     interval_s = said_s or min(duration_s, DEFAULT_RENEWAL_INTERVAL_S)
     ttl_s = float(min(max(duration_s, 2 * interval_s), limits.MAX_TTL_SECONDS))
     lasts = f"the lease lasts {ttl_s:.0f} s"
@@ -329,14 +332,17 @@ def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
 
 
 def has_springs_id(sent: SentInstance) -> bool:
-    """True if the id is from the metadata. Version 0.2.0 uses the alias as the id."""
+    """True if the instance id was derived from the metadata, as Spring's server does.
+
+    Release 0.2.0 uses the alias as the id of such an instance.
+    """
     said = sent.original
     springs = springs_id(said.host_name, sent.metadata)
     return bool(said.alias) and said.instance_id == springs
 
 
 def under_released_id(sent: SentInstance) -> SentInstance:
-    """Return an instance with the id by which replicas of 0.2.0 look it up."""
+    """Return the instance with the id that replicas of release 0.2.0 expect."""
     if not has_springs_id(sent):
         return sent
     said = sent.original
@@ -364,7 +370,7 @@ def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
 def _ports(sent: _Object, warn: Warn) -> tuple[tuple[int, bool], tuple[int, bool]]:
     """Return the plain and the secure port, each with whether it is enabled.
 
-    An invalid port is refused only if callers cannot use the other one.
+    An invalid port is refused only if the other port is not usable either.
     """
     errors: list[InvalidField] = []
 
@@ -431,10 +437,10 @@ def _is_absent(value: object) -> bool:
 def _mapping(value: object, field: str, warn: Warn = ignore) -> Fields:
     if isinstance(value, dict):
         return value
-    if value is None or value == []:  # PHP writes an empty map like this.
+    if value is None or value == []:  # PHP serializes an empty map as an empty list.
         return {}
     if isinstance(value, str) and field in ("metadata", "leaseInfo"):
-        # Eureka also ignores such a string in XML.
+        # Eureka's server also ignores a string here, if the body is XML.
         warn(f"{field} is ignored: it must be an object")
         return {}
     raise invalid(field, f"must be an object, not {kind_of(value)}")

@@ -1,8 +1,9 @@
 """Translates a Eureka instance into a registration. No I/O. Raises InvalidField.
 
-A status other than UP becomes a reported check without a TTL, which fails from the
-start. So the command that registers the instance also keeps it unlisted, whatever a
-probe finds. Readers see the instance as starting until a failure is reported.
+If the client sends a status other than UP, the registration gets an extra check that
+fails from the start, and has no probe and no TTL. The instance is therefore unlisted
+from the moment it is registered, whatever its probes find. Our other APIs show the
+instance as ``starting`` until the writer reports that check as failed.
 """
 
 from collections.abc import Mapping
@@ -36,11 +37,11 @@ from registry.support.parsing import scalars
 from registry.support.wording.redaction import has_hidden, redact_url, restored_url
 from registry.wire.fields import FLAG, invalid
 
-# With this key of the metadata an instance asks to be probed.
+# An instance sets this metadata key to true to have its `healthCheckUrl` probed.
 PROBE_KEY = "registry.check"
 PROBE_ID = "healthCheckUrl"
-# With "false" under this key, an instance shares its address: it neither replaces other
-# services there, nor is replaced by them.
+# If this metadata key is "false", the instance shares its address: it neither replaces
+# other services at that address, nor is replaced by them.
 EXCLUSIVE_KEY = "registry.exclusive"
 _CONSULS_KEY = "registry-exclusive"
 # Our other Eureka keys contain a dot, so people will also misspell this key with a dot.
@@ -81,9 +82,10 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
 
 
 def with_urls_of(former: Registration, said: Original) -> Original:
-    """Return ``said`` with its redacted URLs replaced by the stored ones.
+    """Return ``said`` with its redacted URLs replaced by the URLs stored in ``former``.
 
-    The host must be the same, because it is what localhost means in a URL.
+    This is done only if the host is unchanged, because ``localhost`` in a URL refers to
+    the instance's host.
     """
     before = stored.original_of(former)
     if before is None or canonical_host(former.host) != canonical_host(_host(said)):
@@ -93,10 +95,11 @@ def with_urls_of(former: Registration, said: Original) -> Original:
 
 
 def status_checks(status: EurekaStatus) -> tuple[NamedCheck, ...]:
-    """Return the check for a client's own status; none for UP.
+    """Return a failing check that represents the client's status. UP needs no check.
 
-    The check's id is the cause that people read. Each status has its own id, because a
-    check keeps its result when the client registers again.
+    Users see the check's id as the reason why the instance is not listed. Each status
+    has its own check id, because a check with an unchanged id would keep its old result
+    when the client registers again.
     """
     if status is EurekaStatus.UP:
         return ()
@@ -127,7 +130,7 @@ def _split(
 
 
 def _is_ours(key: str) -> bool:
-    """True for the keys that the registry reads, such as the mark of an import."""
+    """True for metadata keys that the registry itself reads, such as the owner."""
     return key.startswith("registry") or key in (OWNER, RUNBOOK)
 
 
@@ -185,13 +188,14 @@ def _probes(
     if not FLAG.check(metadata.get(PROBE_KEY) or False, f"metadata.{PROBE_KEY}", None):
         return ()
     field, url = "healthCheckUrl", original.health_check_url
-    # With TLS, Spring still sends an http:// URL, with the same port.
+    # Prefer the secure URL. With TLS on, Spring's `healthCheckUrl` still begins with
+    # http://, although it names the TLS port.
     secure_url = original.secure_health_check_url
     if secure_url and (original.is_secure_port_enabled or not url):
         field, url = "secureHealthCheckUrl", secure_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
-    if has_hidden(url):  # The probe could never log in.
+    if has_hidden(url):  # Without the secret, the probe could never authenticate.
         warn(f"{field} is not probed: it was copied from a list, without its secret")
         return ()
     return (requesting(NamedCheck(id=PROBE_ID), url, field, address),)

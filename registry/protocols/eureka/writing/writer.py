@@ -1,14 +1,16 @@
 """Carries out one write of a Eureka client with our own use cases.
 
-This replica may be behind. So it catches up before it responds with 404 or deregisters
-anything, and a registration is written only if what it replaces is still there
-(compare-and-set). A lookup finds only what the client's token may register.
+This replica may be behind the leader. It therefore catches up before it responds with
+404 or deregisters anything. A registration is written only if the registration that it
+replaces has not changed meanwhile (compare-and-set). A lookup finds only the services
+that the client's token may register.
 
-A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka always
-ignores an older timestamp, which freezes an instance whose clock has jumped back. Here,
-an older timestamp is treated as a delayed request only shortly after a registration.
-Otherwise it is accepted, and a heartbeat with any other timestamp makes the client
-register again.
+A client sends a timestamp from its own clock with each change (``lastDirtyTimestamp``).
+Netflix's server always ignores a change whose timestamp is older than the stored one,
+so an instance whose clock has jumped back can no longer change. We ignore such a change
+only within ``LATE_WITHIN_S`` of the last registration, when it is probably a delayed
+request. After that time we accept it, and a heartbeat whose timestamp differs from the
+stored one makes the client register again.
 """
 
 from collections.abc import Callable, Mapping
@@ -55,16 +57,18 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote
 from registry.wire.fields import invalid
 
-# For this long after a registration, a request with an older stamp counts as delayed.
+# For this long after a registration, a request with an older `lastDirtyTimestamp`
+# counts as a delayed request, and only renews the lease.
 LATE_WITHIN_S = 30.0
 # A module-level alias, because looking up an enum member is slow.
 _UP = EurekaStatus.UP
 
 
 def unchanged(catalog: Catalog, wanted: str, dirty_ms: int) -> Registration | None:
-    """Return the registration of an instance that is UP, with exactly this timestamp.
+    """Return an instance's registration if it is UP and has the timestamp ``dirty_ms``.
 
-    Nearly every heartbeat is for such an instance, and needs no ``Writer``.
+    Otherwise return None. Nearly every heartbeat is for such an instance, and can then
+    be handled without creating a ``Writer``.
     """
     lease = catalog.lease(wanted)
     if lease is None or lease.expired or catalog.substitutes(wanted):
@@ -91,13 +95,17 @@ class Writer(BaseWriter):
         super().__init__(context, permissions, warn)
         self._identity = app.upper(), instance_id
         self.wanted = stored.service_id_of(app, instance_id)
-        # Recomputed whenever this replica has caught up, and for each attempt.
+        # Our id for the instance. It is recomputed after each catch-up with the leader,
+        # and for each attempt to write.
         self._service_id = self._our_id()
 
     # Requests from the instance's own client
 
     async def with_secrets(self, sent: SentInstance) -> SentInstance:
-        """Restore the redacted URLs of an instance that was copied from a list."""
+        """Restore the secrets in the URLs of an instance that a client sends back.
+
+        The client read the instance from a list, where the secrets are redacted.
+        """
         said = sent.original
         self.permissions.permit(*stored.names_of(said))
         await self.catch_up()
@@ -107,24 +115,26 @@ class Writer(BaseWriter):
         return replace(sent, original=said)
 
     async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
-        """Make or replace the registration. ``request`` was made from ``sent``."""
-        # Callers also find the instance by its application and other virtual addresses.
+        """Create or replace the registration. ``request`` was built from ``sent``."""
+        # Require the permission for all of the instance's names, because callers also
+        # find it by its application and its other VIP addresses.
         self.permissions.permit(*stored.names_of(sent.original))
         former = self._predecessor(sent, request)
         if former is not None and (override := self._override(former.service_id)):
             sent = replace(sent, override=override)
         await repeated(lambda: self._try_to_register(sent, request))
-        # This replica has caught up by now.
+        # Look again, because the write has made this replica catch up.
         if (former := self._predecessor(sent, request)) is not None:
             await self.end_if_there(former)
 
     def _predecessor(
         self, sent: SentInstance, request: RegistrationRequest
     ) -> Registration | None:
-        """Return the registration that 0.2.0 has stored under what is now the alias.
+        """Return this instance's old registration from release 0.2.0, if there is one.
 
-        It must be deregistered. Otherwise, heartbeats to the alias would renew the old
-        registration instead of the new one.
+        That release stored the instance under the id that is now its alias. The old
+        registration must be deregistered. Otherwise, heartbeats to the alias would
+        renew it instead of the new registration.
         """
         if not has_springs_id(sent):
             return None
@@ -151,7 +161,7 @@ class Writer(BaseWriter):
         if sent.override not in (None, override):
             self.warn(f"overriddenStatus is ignored: the override {override} lasts")
         if holder is not None and holder.name != request.name:
-            # The log refuses an id that another service holds.
+            # An id cannot move to another service, so end its old registration first.
             await self.end_if_there(holder)
         if override and not self._override(self._service_id):
             await self._begin_overridden(request, override)
@@ -170,7 +180,12 @@ class Writer(BaseWriter):
     async def _begin_overridden(
         self, request: RegistrationRequest, override: EurekaStatus
     ) -> None:
-        """Register without being listed, since a maintenance needs a registration."""
+        """Register a new instance that has a status override, without ever listing it.
+
+        The override is stored as a maintenance, which needs an existing registration.
+        We first register the instance with a failing check, and then start the
+        maintenance.
+        """
         probes = [check for check in request.checks if not check.is_reported]
         held = structs.replace(request, checks=(*status_checks(override), *probes))
         await self._write(held, EurekaStatus.STARTING, self._generation())
@@ -184,8 +199,9 @@ class Writer(BaseWriter):
     ) -> None:
         """Renew the lease. Raises UnknownServiceId if the client must register.
 
-        A renewal revives an instance that lost its address to another service. If the
-        client registered again instead, it would end that service in turn.
+        If another service took over the instance's address, the renewal restores the
+        instance. A 404 would make the client register again, which would in turn end
+        the other service's registration.
         """
         replaced = None
         if self._living() is None:
@@ -209,11 +225,11 @@ class Writer(BaseWriter):
 
     def confirm(self, last_dirty_ms: int, sender: Sender, *, says_down: bool) -> None:
         """After a renewal, raise UnknownServiceId if the client must register."""
-        # This replica has applied the renewal, and so everything before it.
+        # This replica has applied the renewal, so it also has all earlier writes.
         if not self._is_current(last_dirty_ms, says_down):
             if sender.waited_s and self._living() is None:
-                # The instance was cancelled during the wait. After a 404 it would
-                # register again.
+                # The instance was deregistered while this heartbeat waited. Respond
+                # with success, because a 404 would make the client register again.
                 return
             raise UnknownServiceId(
                 "the registry has another version of this instance: register again"
@@ -228,18 +244,21 @@ class Writer(BaseWriter):
         if dirty_ms and original.last_dirty_ms not in (0, dirty_ms):
             return False
         if says_down and original.status is EurekaStatus.UP:
-            # py-eureka-client repeats in its heartbeats the override that it has set.
+            # After py-eureka-client sets an override, it sends that status in its
+            # heartbeats. That is no reason to register again.
             return self._override(living.service_id) is not None
         if not living.checks:
             return original.status is EurekaStatus.UP
-        # Registering takes several commands, and may have been interrupted.
+        # Registering takes several Raft commands and may have been interrupted, so
+        # check that the status was stored completely.
         reported = tuple(check for check in living.checks if check.is_reported)
         return reported == status_checks(original.status) and not self._unreported(
             original.status
         )
 
     def _is_late(self, dirty_ms: int, living: Registration) -> bool:
-        # This time comes from another replica's clock, which may be ahead.
+        # Use `abs`, because the registration time may come from a replica whose clock
+        # is ahead.
         age_ms = abs(self.context.clock.wall_ms() - living.registered_at_ms)
         if not dirty_ms or age_ms >= LATE_WITHIN_S * 1000:
             return False
@@ -296,7 +315,8 @@ class Writer(BaseWriter):
     async def _count_as_heartbeat(self) -> None:
         """As in Eureka, a write to the status or the metadata renews the lease."""
         living = self._living()
-        # `registry import` would conclude from a renewal that the service has moved.
+        # Do not renew a copy made by `registry import`: the import would conclude that
+        # the service's own client has switched to this registry.
         if living and self._is_meant(living) and COPY_MARK not in living.metadata:
             with suppress(UnknownServiceId):
                 await self._renew()
@@ -311,7 +331,8 @@ class Writer(BaseWriter):
             if original is None:
                 rule = "cannot be set here: another API has registered this instance"
                 raise invalid(field, rule)
-            if self._living() is None:  # Only the instance's own client may revive it.
+            # Only the instance's own client may revive an expired lease.
+            if self._living() is None:
                 raise self._unknown()
             sent = _as_sent(before, original)
             if (changed := change(sent)) != sent:
@@ -346,7 +367,7 @@ class Writer(BaseWriter):
         return is_ours and stored.identity_of(registration) == self._identity
 
     def _refuse_if_foreign(self) -> None:
-        """Raise NotPermitted if the instance exists in an application of another token.
+        """Raise NotPermitted if the instance exists, but the token may not change it.
 
         A client with the permission for the application must get a 404 instead, so that
         it registers again.
@@ -364,7 +385,10 @@ class Writer(BaseWriter):
         return found if self.scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
-        """Return the registration if it lost its address, and can be revived."""
+        """Return the registration if another service took its address.
+
+        Return None if a heartbeat can no longer restore the registration.
+        """
         gone = self.catalog.tombstones.get(self._service_id)
         if gone is None or kind_of(gone.cause) is not CauseKind.REPLACED:
             return None
@@ -379,7 +403,10 @@ class Writer(BaseWriter):
         return stored.override_of(self.catalog.maintenance(service_id))
 
     def _unreported(self, status: EurekaStatus) -> str:
-        """Return the id of the status check if its failure is not reported yet."""
+        """Return the id of the check for ``status`` if it is not yet marked failing.
+
+        Otherwise return "".
+        """
         if status in (EurekaStatus.UP, EurekaStatus.STARTING):
             return ""
         (check,) = status_checks(status)
