@@ -1,8 +1,8 @@
 """Watches the catalog, and reports which services' xDS resources may have changed.
 
 A service's resources depend on its instances, their addresses, its policy, and the
-services that it fails over to. Services of other datacenters, and stand-ins, are
-treated like local ones.
+services that it fails over to. Instances of other datacenters, including those that
+serve during a failover, are treated like local instances.
 """
 
 import asyncio
@@ -24,7 +24,10 @@ OnChange = Callable[[set[str] | None], None]
 
 
 class Changes(Listener):
-    """Collects the changes of one turn of the loop. Idle until ``use`` is called."""
+    """Collects the catalog's changes, and reports them once per event loop iteration.
+
+    It is idle until ``use`` is called.
+    """
 
     def __init__(self, context: Context, notify: OnChange) -> None:
         self._catalog = context.catalog
@@ -33,24 +36,25 @@ class Changes(Listener):
         self._is_used = False
         self._spellings = Spellings(context.catalog)
         self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
-        # The last result of ``holder_of`` for each name whose calls go to another
-        # service.
+        # Maps a name whose calls go to another service to that service, as
+        # ``holder_of`` last returned it.
         self._holders: dict[str, str] = {}
-        # The services that are failed over, and whose names end like a port.
+        # The failed-over services whose names end in something like a port, as in
+        # `shop:80`.
         self._with_port: set[str] = set()
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
-        # By service: the version of ``hosts`` at which one of its hosts last changed
-        # its address.
+        # Maps a service to the value of ``hosts.version`` when one of the service's
+        # host names last resolved to new addresses.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
         self._remote_names: Sequence[str] = ()
         # The changed services to announce in the next turn of the loop. None means all.
         self._pending: set[str] | None = set()
         self._is_due = False
-        # A counter that rises when a service is added or removed, or when the clusters
-        # of its policy change.
+        # A version number for the set of all clusters. It rises when a service is added
+        # or removed, or when a policy's clusters change.
         self.outline = 0
         self._has_other_clusters = False
         self.former = FormerPolicies(context, self._clusters_changed)
@@ -66,7 +70,10 @@ class Changes(Listener):
             await asyncio.sleep(0)
 
     def stamp(self, service: str) -> Hashable:
-        """Return a value that changes with each change of the service itself."""
+        """Return a value that changes with a service's instances, policy or addresses.
+
+        Changes of the services that it fails over to do not count.
+        """
         catalog = self._catalog
         record = catalog.policies.get(service)
         return (
@@ -77,9 +84,9 @@ class Changes(Listener):
         )
 
     def service_at(self, target: str) -> str:
-        """Return the service that a target names.
+        """Return the service that an xDS client's target names.
 
-        It may have a port and any letter case.
+        The target may have a port, and may be in any letter case.
         """
         bare = PORT.sub("", target)
         for name in (target, bare):
@@ -90,12 +97,16 @@ class Changes(Listener):
         return self.holder_of(first)
 
     def holder_of(self, name: str) -> str:
-        """Return the service that takes the calls for a name, usually the name itself.
+        """Return the service that gets the calls for a name. Usually that is the name.
 
-        For a blocked service, that is the service that had the name first. If
-        ``shop:80`` exists here only through a failover, it means our ``shop``, as it
-        would without a link. A service ``shop:80`` keeps its name against a later
-        ``shop`` only while it has an instance or a policy.
+        There are three special cases:
+
+        - If the service is blocked from its name, the service that had the name first
+          gets the calls.
+        - If ``shop:80`` exists here only because it fails over to another datacenter,
+          the name means our own ``shop`` with a port, as it would without that link.
+        - A service named ``shop:80`` takes precedence over a newer ``shop`` only while
+          it has an instance or a policy.
         """
         catalog = self._catalog
         if _is_failover_with_port(catalog, name) and not self._is_ours(name):
@@ -124,7 +135,7 @@ class Changes(Listener):
             self._note(set())
 
     async def run(self) -> None:
-        """Read the names of each new catalog in slices, until cancelled."""
+        """Index the service names of each restored catalog. Runs until cancelled."""
         await self._scan.run()
 
     def _read_catalog(self) -> None:
@@ -191,16 +202,17 @@ class Changes(Listener):
             self._names, self._remote_names = names, remote
             self.outline += 1
             concerned |= {EVERY, *holders}
-            # A target that meant one of these services may now mean another one.
+            # Also notify the other spellings of these names, because a target may now
+            # resolve to a different service.
             for name in services:
                 bare = PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))
         self._notify(concerned)
 
     def _follow_holder(self, name: str) -> str:
-        """Update a name's holder.
+        """Recompute which service gets the calls for a name.
 
-        Return the former holder if it has changed, else "".
+        If that has changed, return the previous service. Otherwise return "".
         """
         former, holder = self._holders.pop(name, name), self.holder_of(name)
         if holder != name:
@@ -208,7 +220,7 @@ class Changes(Listener):
         return "" if holder == former else former
 
     def _follow_policy(self, name: str) -> bool:
-        """Return True if the service's policy has changed."""
+        """Update our copy of a service's policy. Return True if it has changed."""
         record, former = self._catalog.policies.get(name), self._policies.get(name)
         if record is former:
             return False

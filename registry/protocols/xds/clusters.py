@@ -31,32 +31,39 @@ from registry.state.catalog.policies.policy import (
 )
 from registry.support.names.addresses import AppProtocol
 
-# How an Envoy that got a cluster over REST polls for the cluster's endpoints.
+# The poll interval and request timeout for a cluster's endpoints, if Envoy got the
+# cluster over REST.
 REST_REFRESH_MS, REST_TIMEOUT_MS = 50, 30_000
 ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
-# A POST fails if the instance closes an idle connection just as it is sent, so Envoy
-# must close first. gunicorn waits 2 s; uvicorn, Node.js and Apache wait 5 s.
+# Envoy's idle timeout for connections to instances. A POST fails if the instance closes
+# an idle connection just as the request is sent, so Envoy must close first. gunicorn
+# closes after 2 s; uvicorn, Node.js and Apache after 5 s.
 _IDLE_MS = 1_000
-# How many instances are compared for a call. gRPC allows at most 10.
+# For each of our strategies: how many random instances the client compares to find the
+# one with the fewest open calls. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "adaptive": 3, "least_connections": 10}
-# Dead instances have the fewest open calls. With more choices, every draw of a retry
-# could pick one of the two dead instances out of three.
+# Caps the number of instances that Envoy compares. Dead instances have the fewest open
+# calls, so they win each comparison that includes them. With a higher cap and two of
+# three instances dead, every attempt of a retry could pick a dead instance.
 _MAX_ENVOY_CHOICES = 4
-# Envoy ejects after this multiple of the breaker's consecutive errors. Each Envoy
-# worker reports separately, so older successes arrive between the first failures. With
-# the breaker's own number, Envoy would eject before the breaker saw that many failures
-# in a row.
+# Envoy's threshold of consecutive errors is this multiple of our breaker's threshold.
+# Each Envoy worker reports its calls separately, so older successes reach us between
+# the first failures. With the same threshold, Envoy would eject an instance before our
+# breaker had seen enough failures in a row.
 _CONSECUTIVE_ERRORS_FACTOR = 3
 _LEAST_INTERVAL_MS = 1_000
-# Each of these makes Envoy retry a failed connection.
+# A policy that retries on either of these conditions makes Envoy retry a failed
+# connection.
 _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
-# The retries that are always allowed. A killed instance fails its whole share of the
-# calls at once, and Envoy charges even failed connections to the retry budget. A policy
-# that retries on HTTP statuses keeps Envoy's default of 3.
+# How many concurrent retries Envoy allows regardless of the retry budget. A killed
+# instance fails its whole share of the calls at once, and Envoy charges even failed
+# connections to that budget. A policy that retries on HTTP statuses keeps Envoy's
+# default of 3.
 _FREE_RETRIES = 1_000
-# Clients default to a limit of 1,024. This value also fits a signed 32-bit integer.
+# Replaces the clients' default limit of 1,024 connections and requests. It is the
+# largest value that fits a signed 32-bit integer.
 UNLIMITED = 2**31 - 1
 _UNEJECTS = "successful_active_health_check_uneject_host"
 _IGNORE_BROKEN_CONNECTIONS = {
@@ -66,11 +73,12 @@ _IGNORE_BROKEN_CONNECTIONS = {
 
 
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
-    """Return True if retries may go to a canary when there is one proven instance.
+    """True if a retry may go to the canary when only one stable instance exists.
 
-    Not with a policy's own retry rules, which could send every 503 there, nor with a
-    timeout, which could send every slow call. Hashed calls could reach the canary only
-    after an ejection.
+    This is not allowed if the policy has its own retry rules, which could send every
+    503 to the canary. It is not allowed with a timeout either, which could send every
+    slow call there. With consistent hashing it would be useless, because calls reach a
+    backup only after an ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -112,8 +120,10 @@ def cluster(
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
-    # Over REST, a replaced cluster lingers for seconds. It must not overwrite the
-    # gauges of its successor, such as the number of healthy endpoints.
+    # A cluster with a stable name reports its statistics under its positional name,
+    # such as `shop/1.0`, through `alt_stat_name`. Over REST, an outdated cluster
+    # lingers for seconds. It gets no such name, so that it cannot overwrite the gauges
+    # of its successor, such as the number of healthy endpoints.
     position = by_position(name)
     if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
@@ -129,26 +139,29 @@ def cluster(
             is_stuck = not _retries_suffice(filled, spans_zones=spans_zones)
             if is_enforced and caller.is_gateway and is_stuck:
                 document |= _connection_checks()
-                # An open port does not show that an ejected instance works again.
+                # A passing TCP check must not end an ejection: an open port does not
+                # show that the instance works again.
                 document["outlier_detection"][_UNEJECTS] = False
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
-            # Otherwise an outside client's stalled uploads could move all calls to the
-            # canary.
+            # Envoy counts an external client's stalled upload as a broken connection.
+            # Ejecting for that could move all calls to the canary.
             document["outlier_detection"] |= _IGNORE_BROKEN_CONNECTIONS
     document["circuit_breakers"] = _envoy_limits(policy, caller)
     return document | _envoy_http(protocols, caller)
 
 
 def for_websockets(document: Document) -> Document:
-    """Turn a cluster into its WebSocket twin, which ignores broken connections.
+    """Turn a cluster into a second cluster for WebSockets, which ejects less.
 
     Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
-    issue 24690). Ejecting the instance for that would move its routing keys, and so end
-    their sessions.
+    issue 24690). Ejecting the instance for that would move its routing keys to other
+    instances, and so end their sessions. The WebSocket cluster therefore ignores broken
+    connections.
 
-    If Envoy ejects an instance for 5xx responses, only one of the two clusters may do
-    so, and Socket.IO then keeps polling. Envoys without sticky routes get no twins, so
-    that their WebSockets get past a crashed instance at once.
+    Having two clusters has a drawback. After 5xx responses, an instance may be ejected
+    in one cluster but not in the other, and Socket.IO then stays with polling. An Envoy
+    without sticky routes gets no WebSocket clusters, so that its WebSockets avoid a
+    crashed instance immediately.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
@@ -167,8 +180,9 @@ def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:
     if protocols == {AppProtocol.HTTP2}:
         return http_options(explicit_http_config=http2)
     idle = {"common_http_protocol_options": {"idle_timeout": duration(_IDLE_MS)}}
-    # Pass HTTP/2 through if any instance speaks it. One instance that has no check or
-    # tag to show its protocol must not break the gRPC calls to all others.
+    # Pass HTTP/2 through if any instance is known to speak it. Otherwise a single
+    # instance without a check or tag that shows its protocol would break the gRPC calls
+    # to all other instances.
     if caller.passes_http2 and protocols - {AppProtocol.HTTP}:
         return http_options(use_downstream_protocol_config=http1 | http2, **idle)
     if caller.has_opted_in:
@@ -201,7 +215,8 @@ def _retries_answers(policy: Policy) -> bool:
 
 def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
     budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
-    # Envoy retries a timeout like a reset, which could multiply an overload.
+    # Allow no extra retries if the policy has a timeout: Envoy retries a timeout like a
+    # reset connection, which could multiply an overload.
     if caller.has_opted_in and not (_retries_answers(policy) or policy.timeout_ms):
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
@@ -218,8 +233,8 @@ def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
 def _envoy_balancing(
     algorithm: str, balancing: Balancing, caller: ClientContext
 ) -> Document:
-    # Envoy panics below its threshold, so never with 0. A policy's `panic_pct` is
-    # inclusive, hence the + 1.
+    # Envoy enters panic mode when the healthy percentage is below its threshold. Our
+    # `panic_pct` also includes the threshold itself, hence the + 1.
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
     choices = _CHOICES.get(algorithm, 0)
@@ -288,8 +303,8 @@ def _outliers(breaker: BreakerSettings) -> Document:
         "max_ejection_percent": breaker.max_ejection_pct,
         "failure_percentage_request_volume": breaker.min_calls,
         "failure_percentage_minimum_hosts": breaker.min_healthy + 1,
-        # Ejection by success rate is on by default, and our breakers have nothing like
-        # it.
+        # Turn off ejection by success rate. It is on by default, and our breakers have
+        # no such rule.
         "enforcing_success_rate": 0,
     }
 
@@ -297,7 +312,8 @@ def _outliers(breaker: BreakerSettings) -> Document:
 def _grpc_outliers(breaker: BreakerSettings) -> Document:
     return {
         **_outliers(breaker),
-        # gRPC ejects above the threshold; breakers open at it.
+        # gRPC ejects only above its threshold, while our breakers open at the
+        # threshold.
         "failure_percentage_threshold": breaker.failure_rate_pct - 1,
         "enforcing_failure_percentage": 100,
     }
@@ -306,11 +322,12 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
 def _last_resort_ejection(
     policy: Policy, caller: ClientContext, *, spans_zones: bool
 ) -> Document:
-    """Let Envoy eject only instances that fail every call; breakers judge the rest.
+    """Return settings with which Envoy ejects only instances that fail every call.
 
-    Envoy does not compare instances, so one bad path or caller would eject healthy
-    instances. The ejection that remains protects Envoy's calls while the registry is
-    down; see ``grpc.ejection_lease``.
+    Our circuit breakers handle all other cases. Envoy does not compare instances with
+    each other, so one failing path or caller would make it eject healthy instances. We
+    keep this much ejection in Envoy to protect its calls while the registry is down;
+    see ``grpc.ejection_lease``.
     """
     breaker = policy.breaker
     fields: Document = {
@@ -320,9 +337,11 @@ def _last_resort_ejection(
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Envoy counts timeouts and outside clients' stalled uploads as failed connections,
-    # so ejecting for those misleads. But without it, a hashed call would fail until a
-    # check has found the dead instance.
+    # Envoy counts timeouts and external clients' stalled uploads as failed connections,
+    # so ejecting for failed connections can hit healthy instances. We turn that off
+    # where we can. With consistent hashing and backup priorities, a gateway keeps it,
+    # because calls would otherwise fail until a health check has found the dead
+    # instance.
     can_wait = caller.is_gateway and not _hashes_with_backups(policy, spans_zones)
     is_misleading = policy.timeout_ms or can_wait
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
@@ -331,15 +350,19 @@ def _last_resort_ejection(
 
 
 def _connection_checks() -> Document:
-    """Let Envoy find dead instances by TCP checks, which callers cannot skew."""
+    """Return TCP health checks for Envoy.
+
+    Unlike calls, callers cannot make them fail.
+    """
     times = dict.fromkeys(("timeout", "interval", "no_traffic_interval"), "2s")
     check = {"unhealthy_threshold": 2, "healthy_threshold": 1, "tcp_health_check": {}}
-    # Otherwise an instance that has left the list would get calls while it listens.
+    # Without `ignore_health_on_host_removal`, Envoy would keep calling a removed
+    # instance for as long as its port is open.
     return {"health_checks": [times | check], "ignore_health_on_host_removal": True}
 
 
 def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
-    """Return True if retries get a call past a dead instance that is not ejected."""
+    """True if retries alone keep calls from failing while an instance is dead."""
     if _retries_answers(policy):
         # The retry budget is too small for an instance's whole share of calls.
         return False
@@ -350,9 +373,10 @@ def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
 
 
 def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
-    """True if a policy hashes and has backups, which its retries can never reach.
+    """True if a policy uses consistent hashing and has backup priorities.
 
-    Envoy's hashing ignores ``retry_priority``.
+    Retries can never reach those backups, because Envoy's hashing ignores
+    ``retry_priority``.
     """
     has_backups = spans_zones or policy.failover or any(r.split for r in policy.routes)
     return bool(has_backups) and policy.balancing.policy == "consistent_hash"
@@ -361,7 +385,10 @@ def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
 def _envoy_outliers(
     breaker: BreakerSettings, caller: ClientContext, *, is_enforced: bool
 ) -> Document:
-    """Return Envoy's outlier detection. Unenforced rules still count in its stats."""
+    """Return Envoy's outlier detection settings.
+
+    A rule that is not enforced ejects nothing, but still shows in Envoy's statistics.
+    """
     enforced = 100 if is_enforced else 0
     # Envoy counts either all 5xx statuses or none.
     for_statuses = enforced if "5xx" in breaker.error_statuses else 0

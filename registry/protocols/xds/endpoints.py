@@ -1,9 +1,11 @@
 """Translates the destinations of a cluster into priorities, localities and weights.
 
-A cluster is one share of one route. Its first priority divides the calls as the
-registry's own picks do. The other priorities are backups for a client that finds those
-instances failing: the other zones, and the services of the policy's failover. gRPC
-rejects gaps between priorities, duplicate addresses, and weights of 0 (gRFC A27).
+Each xDS cluster represents one share of a route's traffic split. The cluster's first
+priority divides the calls among instances as the registry's own load balancing does.
+The other priorities are backups, which a client uses if those instances fail: instances
+in other zones, and the policy's failover services.
+
+gRPC rejects gaps between priorities, duplicate addresses, and weights of 0 (gRFC A27).
 """
 
 import socket
@@ -49,7 +51,8 @@ class Part(NamedTuple):
     instances: Sequence[Instance]
     pct: float
     is_weighted: bool
-    # Distinguishes the shares of a failover service in the names of sub-zones.
+    # A prefix for the names of sub-zones. It keeps the shares of a failover service's
+    # traffic split apart.
     label: str
 
 
@@ -94,10 +97,10 @@ class Endpoints:
         self._lane = lane
 
     async def priorities(self, cluster: str, caller: ClientContext) -> list[list[Part]]:
-        """Return the instances for a caller in a zone, the preferred ones first.
+        """Return a cluster's instances grouped by priority, the preferred ones first.
 
-        The caller may still use older routes. So if the current policy has no instance
-        for this cluster, fall back to the recent policies that had the cluster.
+        The caller may still use older routes. If the current policy has no instance for
+        this cluster, fall back to the recent policies that had the cluster.
         """
         name = service_in(cluster)
         present = self._catalog.policies.in_force(name)
@@ -149,10 +152,10 @@ class Endpoints:
     async def _of_share(
         self, service: Callee, call: CallKind, own: int, caller: ClientContext
     ) -> list[list[Part]]:
-        """Return the priorities of one share of a route.
+        """Return the priorities for one share of a route's traffic split.
 
-        A client turns to backups after only a few failures, so the backups include no
-        unproven group, such as another share's canary.
+        A client switches to a backup priority after only a few failures. Backups
+        therefore never include risky instances, such as the canary of another share.
         """
         priorities: list[list[Part]] = []
         served: set[str] = set()
@@ -161,8 +164,9 @@ class Endpoints:
                 break
             if at.name in served:
                 continue
-            # The client itself chooses only among the shares of this service's split. A
-            # failover service's split becomes weights.
+            # The client applies only this service's own traffic split, by choosing a
+            # cluster. If the calls go to a failover service, that service's split must
+            # be expressed as endpoint weights.
             is_ours = at.split is service.split_for(call)
             pcts: dict[Group, float] = defaultdict(float)
             for share in [own] if is_ours else at.split.in_use:
@@ -180,11 +184,11 @@ class Endpoints:
     async def _backup(
         self, service: Callee, at: Destination, group: Group
     ) -> list[list[Part]]:
-        """Return a backup for a share with few instances, from another share.
+        """Return a backup priority, taken from another share, for a very small share.
 
-        A retry cannot leave its cluster, so it needs that backup. A share with two
-        proven instances gets none, as ejecting one of them would spill calls to the
-        backup.
+        A retry cannot leave its cluster, so without a backup it would have no other
+        instance to go to. A share with two stable instances gets no backup, because
+        ejecting one of the two would make the client spill calls over to the backup.
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
@@ -196,7 +200,10 @@ class Endpoints:
         return []
 
     async def _first_group(self, at: Destination, share: int) -> Group | None:
-        """Return the first of ``at.groups``, with a pause before each search."""
+        """Return a share's instances, or else those of the first substitute share.
+
+        This is the first item of ``at.groups``, but with a pause before each search.
+        """
         for one in (share, *at.split.substitutes):
             await self._lane.pause()
             if group := at.group(one):
@@ -227,7 +234,11 @@ class Endpoints:
     async def _resolve(
         self, part: Part, taken: set[_Address]
     ) -> dict[_Address, tuple[str, int, _Identity]]:
-        """Return each address's zone, weight and identity, deterministically."""
+        """Return the zone, weight and identity for each IP address and port.
+
+        If several instances share an address, the result does not depend on their
+        order.
+        """
         found: dict[_Address, tuple[str, int, _Identity]] = {}
         async for some in self._lane.slices(part.instances):
             for each in (instance.registration for instance in some):
@@ -248,9 +259,9 @@ class Endpoints:
         *,
         is_hashed: bool,
     ) -> list[Document]:
-        # gRPC's round robin uses only the weights of localities, so it needs the
-        # sub-zones. Its hash ring may multiply the weights of locality and endpoint, so
-        # it gets a single locality.
+        # gRPC's round robin ignores the weights of endpoints and uses only those of
+        # localities, so each weight gets a sub-zone of its own. gRPC's ring hash may
+        # multiply the two kinds of weights, so it gets a single locality instead.
         is_grpc = client is Client.GRPC
         is_ring = is_grpc and is_hashed
         by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
@@ -261,8 +272,9 @@ class Endpoints:
                 zone, sub_zone, weight, (label, host) = targets[address]
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
                 endpoint = _endpoint(*address, weight)
-                # An Envoy that has not opted in calls https instances without TLS. They
-                # get no label, so that those failures do not count against them.
+                # An Envoy that has not set OPT_IN_KEY calls https instances without
+                # TLS, and fails. Such instances get no label for the access log, so
+                # that those failures do not count against them.
                 if not is_grpc and (caller.has_opted_in or not host):
                     endpoint["metadata"] = endpoint_metadata(label)
                     if host:
@@ -283,8 +295,9 @@ class Endpoints:
 def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
     """Return the priorities for a destination's groups, none of them empty.
 
-    Clients are not sent the failed instances, so they cannot tell that a zone is weak.
-    Its spillover must be expressed as weights.
+    Clients get only healthy instances, so they cannot tell that a zone has lost
+    capacity. We therefore use weights to send a part of that zone's calls to the other
+    zones.
     """
     first: list[Part] = []
     backup: list[Part] = []

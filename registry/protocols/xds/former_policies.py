@@ -1,7 +1,8 @@
-"""Remembers the policies whose routes were replaced, as clients may still have them.
+"""Remembers replaced policies, because xDS clients may still use their routes.
 
-It follows the catalog from the start, unlike the rest of xDS: the first request that a
-replica gets may come from a client that is in the middle of a change.
+Unlike the rest of xDS, this module follows the catalog from the replica's start. The
+reason is that even a replica's first xDS request may come from a client that still has
+the old routes.
 """
 
 import asyncio
@@ -18,9 +19,9 @@ from registry.state.catalog.policies.policy import DEFAULT, Policy
 
 # The clusters of replaced routes remain for this long, and keep their endpoints.
 RECENT_S = 5.0
-# Beyond this number, the oldest are forgotten.
+# The most replaced policies that are remembered. The oldest are forgotten first.
 MAX_FORMER_POLICIES = 10_000
-# At most so many policies of one service count as recent.
+# At most this many replaced policies of one service count as recent.
 MAX_RECENT = 10
 
 
@@ -30,7 +31,7 @@ class FormerPolicy:
     policy: Policy
     # Whether stable cluster names were allowed while the policy was in force.
     had_stable_names: bool
-    # The index of the entry that replaced it.
+    # The index of the log entry that replaced the policy.
     end_index: int
     is_recent: bool
 
@@ -43,7 +44,7 @@ class FormerPolicies(Listener):
     """
 
     def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
-        """``notify`` gets each service whose clusters change without a new policy."""
+        """Call ``notify`` when a service's clusters change without a new policy."""
         self._context = context
         self._catalog = catalog = context.catalog
         self._notify = notify
@@ -56,10 +57,11 @@ class FormerPolicies(Listener):
         # In both queues, the oldest policy comes first.
         self._all: deque[FormerPolicy] = deque()
         self._by_service: dict[str, deque[FormerPolicy]] = {}
-        # All changes after this index are known.
+        # This object knows all policy changes after this index.
         self._known_since = catalog.index
         self.allows_stable_names = catalog.rules.stable_cluster_names
-        # When routes last got new clusters, by the loop's clock.
+        # When a policy with routes last replaced other routes, by the event loop's
+        # clock.
         self.changed_s = float("-inf")
 
     def recent(self, service: str) -> list[FormerPolicy]:
@@ -101,7 +103,8 @@ class FormerPolicies(Listener):
         self._known_since = self._catalog.index
         for name in {*self._present, *self._catalog.policies.names()}:
             self.policy_changed(ServiceName(name))
-        # The catalog learns the snapshot's schema after this call.
+        # Check the schema later, because the catalog sets the snapshot's schema only
+        # after this call.
         asyncio.get_running_loop().call_soon(self.applied, self._catalog.index, [])
 
     def _remember(self, service: str, policy: Policy) -> None:
@@ -111,7 +114,8 @@ class FormerPolicies(Listener):
             policy,
             self.allows_stable_names,
             self._catalog.index,
-            # The log that is replayed at a start may be days old.
+            # A change that is replayed from the log at startup may be days old, so it
+            # does not count as recent.
             is_recent=self._context.view().caught_up,
         )
         self._by_service.setdefault(service, deque()).append(former)

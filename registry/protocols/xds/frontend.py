@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from registry.protocols.xds.grpc.discovery import GrpcDiscovery
     from registry.protocols.xds.grpc.stream import Bounds
 
-# gRPC reads these variables when it is imported. Its own log lines on stderr are not
-# JSON, and any client could trigger them. Fork support is not needed, as a replica
-# never forks.
+# gRPC reads these variables when it is imported. We turn off its logging, because its
+# lines on stderr are not JSON, and any client could trigger them. We turn off fork
+# support, because a replica never forks.
 _GRPC_ENVIRONMENT = {"GRPC_VERBOSITY": "NONE", "GRPC_ENABLE_FORK_SUPPORT": "0"}
 
 log = structlog.get_logger()
@@ -41,7 +41,7 @@ class XdsFrontend(Frontend):
         self._cache = ResourceCache(context)
         self._rejections = Rejections()
         self._grpc: GrpcDiscovery | None = None
-        # The port of gRPC, once it listens.
+        # The port on which the gRPC server listens, or 0 before it has started.
         self.port = 0
         context.metrics.register_families(self._rejections.families)
         self._connections_limit = connections_limit or for_xds(read_limit()[0])

@@ -1,8 +1,9 @@
 """The Envoy settings that turn its access log into reports of its calls. No I/O.
 
-Envoy knows only clusters and IP addresses. So each endpoint is labelled with its
-service and instance, and Envoy logs the label. That works for host names, failovers and
-instances that have ended, and leaves out the endpoints that a user has written.
+Envoy knows only clusters and IP addresses. We therefore label each endpoint with its
+service and instance, and Envoy logs that label. The label identifies the instance even
+if it has a host name, serves a failover, or has been deregistered. Endpoints that a
+user has configured have no label, so their calls are not reported.
 """
 
 from registry.model import Registration
@@ -12,9 +13,10 @@ from registry.support.names.addresses import host_port
 # This header carries the routing key for ``consistent_hash``.
 KEY_HEADER = "x-registry-key"
 # A gateway derives a number below 100,000 from the routing key, and puts it into this
-# header. The number chooses the share of a split.
+# header. Envoy uses the number to choose a share of the traffic split.
 SPLIT_HEADER = "x-registry-split"
-# The router's log tells a retry from a first try only by this header.
+# This header is the only way to distinguish a retry from a first attempt in Envoy's
+# log.
 ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
 # A response with a Content-Length is not a stream, so it is expected to end.
@@ -22,7 +24,9 @@ LENGTH_HEADER = "content-length"
 # Carries the Content-Length on a gateway's internal hop.
 INNER_LENGTH_HEADER = "x-registry-length"
 LABEL = "instance"
-# A call without an instance has no cluster in the log. Its route names the service.
+# If Envoy finds no instance for a call, the log entry has no cluster. We name each
+# route with this prefix plus its service, so that the entry still identifies the
+# service.
 ROUTE_PREFIX = "registry/"
 # Envoy logs a call in flight this often, as a hanging call may never end.
 IN_FLIGHT_S = 30
@@ -31,7 +35,7 @@ _NAMESPACE = "registry"
 
 
 def label_of(one: Registration) -> str:
-    """Return the service and the instance as a report names them."""
+    """Return an endpoint's label: its service and instance, as reports name them."""
     instance = one.service_id if one.datacenter else host_port(one.host, one.port)
     return f"{one.name} {instance}"
 
@@ -56,7 +60,10 @@ def access_log(grpc_service: Document) -> list[Document]:
 
 
 def _logger(grpc_service: Document) -> Document:
-    """Loggers with the same ``common_config`` share one stream in each worker."""
+    """Return the configuration of an access logger that sends entries to us.
+
+    Loggers with the same ``common_config`` share one stream in each Envoy worker.
+    """
     key = {"key": _NAMESPACE, "path": [{"key": LABEL}]}
     label = {"tag": LABEL, "metadata": {"kind": {"host": {}}, "metadata_key": key}}
     return extension(

@@ -10,17 +10,18 @@ from registry.support.wording.visible import visible
 
 MAX_REASON_CHARS = 1_000
 MAX_NAME_CHARS = 200
-# Rejections that are remembered, so that a repeat is neither logged nor counted.
+# How many rejections are remembered. A remembered rejection is neither logged nor
+# counted again.
 MAX_REMEMBERED = 4_096
-# A whole fleet rejects the same thing at once, so limit the log lines. The next line
-# says how many were skipped.
+# A whole fleet of clients rejects the same configuration at once, so limit the log
+# lines. The next line that is logged says how many were skipped.
 MAX_LINES_PER_S = 10
 
 log = structlog.get_logger()
 
 
 class Rejections:
-    """One instance is shared by REST and gRPC."""
+    """Records rejections. The REST and gRPC servers share one instance."""
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(ResourceType, 0)
@@ -61,6 +62,6 @@ class Rejections:
         )
 
     def families(self) -> dict[str, dict[str, float]]:
-        """Return its metrics."""
+        """Return the metrics about rejections."""
         counts = {kind.label: float(count) for kind, count in self._counts.items()}
         return {"registry_xds_rejections_total": counts}

@@ -3,8 +3,9 @@
 A resource is cached with a version stamp of its inputs, and is rebuilt by the first
 read that finds a different stamp. A heartbeat changes no stamp.
 
-Every name that a service can have is answered, with no endpoints if there is no such
-service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its start.
+Every valid service name gets a resource, even if no such service exists; its list of
+endpoints is then empty. Otherwise gRPC would wait 15 s for the resource, and Envoy
+would not finish starting.
 """
 
 import asyncio
@@ -63,15 +64,15 @@ _Key = tuple[ResourceType, str, Client, _Detail]
 class _CachedResource:
     resource: Resource | None
     stamp: Hashable
-    # When the build began, by the cache's counter.
+    # The value of the cache's counter when this resource's build began.
     begun: int
 
 
 class ResourceCache:
     """Builds and caches xDS resources. It is idle until the first request.
 
-    Callers must check that this replica may serve reads (invariant I10), and that the
-    client has permission.
+    Callers must check that this replica may serve reads (invariant I10 in
+    docs/internals/architecture.md), and that the client has permission.
     """
 
     def __init__(self, context: Context, max_bytes: int = MAX_CACHED_BYTES) -> None:
@@ -79,9 +80,10 @@ class ResourceCache:
         self._hosts = context.hosts
         self._defaults = context.config.load_balancing
         self.lane = context.pacer.lane("xDS")
-        # Each callback gets, at most once per turn of the loop, the services whose
-        # resources may have changed, or None for all. ``EVERY`` is among them if
-        # ``names`` or the routes for all services may have changed.
+        # Each callback is called at most once per iteration of the event loop. It gets
+        # the services whose resources may have changed, or None for all. The set
+        # contains ``EVERY`` if the result of ``names``, or the route configuration for
+        # all services, may have changed.
         self.on_change: list[OnChange] = []
         self._changes = Changes(context, self._notify)
         self.former = self._changes.former
@@ -97,8 +99,8 @@ class ResourceCache:
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        # By listing: the ``Changes.outline`` at the time of caching, and all cluster
-        # names.
+        # For each kind of client (``Listing``): the names of all clusters, and the
+        # value of ``Changes.outline`` when they were cached.
         self._clusters: dict[Listing, tuple[int, Sequence[str]]] = {}
         context.listen(self.former)
         context.listen(self._changes)
@@ -132,11 +134,11 @@ class ResourceCache:
                 yield service
 
     def has_stable_names(self, client: Client, caller: ClientContext) -> bool:
-        """Return True if this client's routes and wildcards have stable names."""
+        """Return True if this client gets stable cluster names (see ``subsets``)."""
         return self.former.allows_stable_names and _takes_stable_names(client, caller)
 
     def listing_for(self, client: Client, caller: ClientContext) -> Listing:
-        """Return a value that is equal for clients with the same wildcards."""
+        """Return the client's properties that affect its wildcards and routes."""
         return Listing(
             self.has_stable_names(client, caller),
             caller.wants_remote_services,
@@ -147,7 +149,10 @@ class ResourceCache:
     async def names(
         self, kind: ResourceType, client: Client, caller: ClientContext = ANY_CALLER
     ) -> Sequence[str]:
-        """Return what a wildcard means: the services with an instance or a policy."""
+        """Return the resource names that a wildcard subscription covers.
+
+        These are the clusters of all services that have an instance or a policy.
+        """
         await self._changes.use()
         if kind in (ResourceType.LISTENER, ResourceType.ROUTE):
             return ()
@@ -162,7 +167,7 @@ class ResourceCache:
         return known[1]
 
     async def former_clusters(self, client: Client, caller: ClientContext) -> list[str]:
-        """Return the clusters that this client's routes had until a moment ago."""
+        """Return the clusters of the routes that were replaced in the last seconds."""
         names: list[str] = []
         async for each in self.lane.paced(self.former.all_recent()):
             is_stable = each.had_stable_names and _takes_stable_names(client, caller)
@@ -170,7 +175,10 @@ class ResourceCache:
         return names
 
     def former_grpc_routes(self, service: str, index: int) -> Resource | None:
-        """Return the routes that gRPC got at ``index``, if they were replaced since."""
+        """Return the routes that a gRPC client got at ``index``.
+
+        Return None if those routes are still current, or are not known.
+        """
         if (former := self.former.in_force_at(service, index)) is None:
             return None
         return self._routes(
@@ -208,8 +216,9 @@ class ResourceCache:
         asked = next(self._counter)
         while True:
             stamp, entry = self._stamp(kind, name), self._entries.get(key)
-            # Also accept a build that began after this call. That ends the wait even if
-            # the service changes all the time.
+            # Also accept a resource whose build began after this call, even if it is
+            # already outdated. Otherwise a service that changes all the time would keep
+            # us waiting.
             if entry is not None and (entry.stamp == stamp or entry.begun > asked):
                 self._entries.touch(key)
                 return entry.resource
@@ -237,7 +246,7 @@ class ResourceCache:
             return self._changes.outline
         if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             failover = self._catalog.policies.in_force(service).failover
-            # Use a hash, so that the cache does not keep old sets alive.
+            # Use a hash of the set, so that the cache does not keep old sets in memory.
             vacated = hash(self._catalog.vacated(service)) if failover else 0
             return vacated, *map(self._changes.stamp, (service, *failover))
         return self._changes.stamp(service)
@@ -307,14 +316,16 @@ class ResourceCache:
             async for part in self.lane.paced(chain.from_iterable(priorities))
             for each in part.instances
         ]
-        # Wait for DNS only at first, or if no host has an address. Otherwise resolving
-        # a new host would delay the update that removes a failed one.
+        # Wait for DNS only on the first build, or if no host has an address yet.
+        # Otherwise the lookup of a new host would delay the update that removes a
+        # failed instance.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_lookups(hosts)
         document = await self._endpoints.document(name, priorities, client, caller)
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
-            return None  # The client keeps what it has from another replica.
+            # Send nothing, so that the client keeps any endpoints from another replica.
+            return None
         await self.lane.pause()
         return Resource.of(name, document)
 
@@ -326,7 +337,8 @@ class ResourceCache:
         taken: set[str] = set()
         routed: set[str] = set()
         strategy = self._defaults.strategy
-        # Envoy ignores the case of a Host. In reverse order, a name in lower case wins.
+        # Envoy ignores letter case in the Host header, so only one spelling of a name
+        # can have a route. Reverse order makes the lower-case spelling win.
         services = self._services(listing)[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
             some = []
@@ -354,14 +366,19 @@ class ResourceCache:
             service, ["*"], policy, self._defaults.strategy, client, listing
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
-        # A local service's own cluster is not kept: a wildcard covers it only while it
-        # exists.
+        # List the clusters that a wildcard must keep for these routes. A local
+        # service's own cluster is not among them, because it should disappear when the
+        # service does.
         needed = [c for c in routes.clusters_in([host]) if is_subset(c) or is_remote(c)]
         return replace(resource, clusters=frozenset(needed))
 
 
 def _takes_stable_names(client: Client, caller: ClientContext) -> bool:
-    """Envoy must opt in to stable names, as its own config may use ``shop/0``."""
+    """True if a client accepts stable cluster names.
+
+    An Envoy must opt in, because its own configuration may refer to positional names
+    such as ``shop/0``.
+    """
     return client is Client.GRPC or caller.wants_stable_names
 
 
@@ -373,6 +390,7 @@ def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
     if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
     if kind is ResourceType.LISTENER and is_remote(name):
-        # A local name may contain a colon, so it passes with its port.
+        # Strip the port. A local name needs no stripping, because it may contain a
+        # colon.
         name = PORT.sub("", name)
     return "/" not in name and is_cluster_name(name)

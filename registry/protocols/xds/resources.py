@@ -15,29 +15,32 @@ import orjson
 Document = dict[str, Any]
 
 TYPE_PREFIX = "type.googleapis.com/"
-# The route configuration for all services. No service has a slash in its name.
+# The name of the route configuration for all services. It cannot clash with a service,
+# because service names have no slash.
 ALL_ROUTES = "registry/all"
-# In ``node.metadata``. An Envoy must ask for stable names, as its own configuration may
-# define clusters such as ``shop/0``, which the routes would then no longer use.
+# A key in ``node.metadata``: the Envoy wants stable cluster names (see ``subsets``). It
+# must opt in, because its own configuration may define clusters such as ``shop/0``,
+# which the routes would then no longer use.
 STABLE_NAMES_KEY = "registry_stable_names"
-# In ``node.metadata``: wildcards and ALL_ROUTES include other datacenters' services.
+# A key in ``node.metadata``: wildcards and ALL_ROUTES also include the services of
+# other datacenters.
 REMOTE_SERVICES_KEY = "registry_remote_services"
-# In ``node.metadata``, over gRPC: this Envoy's config comes from ``registry
-# envoy-config``. Such an Envoy reports its calls, verifies https instances, and retries
-# as our library does. All other clients must keep getting the routes and clusters of
-# 0.4.0.
+# A key in ``node.metadata``, used only over gRPC: this Envoy's configuration comes from
+# ``registry envoy-config``. Such an Envoy reports its calls, verifies https instances,
+# and retries as our library does. All other clients must keep getting the routes and
+# clusters of release 0.4.0.
 OPT_IN_KEY = "registry_envoy_config"
-# In ``node.metadata``: the services that this Envoy's wildcard covers. Envoy cannot
-# subscribe to clusters by name.
+# A key in ``node.metadata``: the list of services to which this Envoy's wildcard is
+# limited. It is needed because Envoy cannot subscribe to clusters by name.
 SERVICES_KEY = "registry_services"
-# In ``node.metadata``: splits follow ``SPLIT_HEADER``, which this Envoy lets no client
-# set.
+# A key in ``node.metadata``: the header ``SPLIT_HEADER`` chooses the share of a traffic
+# split. Such an Envoy sets that header itself, and does not accept it from clients.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
-# In ``node.metadata``: a call that arrives by HTTP/2 may be forwarded by HTTP/2 to a
-# port that serves gRPC. That would be wrong for browsers, as many such ports accept
-# only gRPC over HTTP/2.
+# A key in ``node.metadata``: a call that arrives by HTTP/2 may be forwarded by HTTP/2
+# to a port that serves gRPC. This is optional because it would break browsers'
+# requests: over HTTP/2, many such ports accept only gRPC.
 PASSES_HTTP2_KEY = "registry_passes_http2"
-# The runtime layer of ``grpc.ejection_lease``.
+# The name of Envoy's runtime layer that ``grpc.ejection_lease`` controls.
 EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
@@ -45,7 +48,7 @@ END = b"]}"
 
 
 class ResourceType(StrEnum):
-    """The value is the type URL."""
+    """A type of xDS resource. The enum's value is its type URL."""
 
     LISTENER = f"{TYPE_PREFIX}envoy.config.listener.v3.Listener"
     ROUTE = f"{TYPE_PREFIX}envoy.config.route.v3.RouteConfiguration"
@@ -54,7 +57,7 @@ class ResourceType(StrEnum):
 
     @property
     def label(self) -> str:
-        """Its name in logs and metrics."""
+        """The type's name in logs and metrics."""
         return self.name.lower()
 
 
@@ -76,20 +79,20 @@ class ClientContext:
 
     # The client's ``node.locality.zone``. Affects endpoints.
     zone: str = ""
-    # Over REST, the name of the client's own cluster for the registry. Empty with ADS.
-    # Affects clusters.
+    # For REST clients: the name of the cluster through which the client reaches the
+    # registry. Empty with ADS. Affects clusters.
     rest_cluster: str = ""
     # Whether an Envoy has set STABLE_NAMES_KEY. Affects routes and wildcards.
     wants_stable_names: bool = False
-    # Whether it has set REMOTE_SERVICES_KEY. Affects routes and wildcards.
+    # Whether the client has set REMOTE_SERVICES_KEY. Affects routes and wildcards.
     wants_remote_services: bool = False
-    # Whether it has set OPT_IN_KEY. Affects everything except listeners.
+    # Whether the client has set OPT_IN_KEY. Affects everything except listeners.
     has_opted_in: bool = False
-    # Whether it has named services in SERVICES_KEY. Affects clusters.
+    # Whether the client has named services in SERVICES_KEY. Affects clusters.
     is_gateway: bool = False
-    # Whether it has set PASSES_HTTP2_KEY. Affects clusters.
+    # Whether the client has set PASSES_HTTP2_KEY. Affects clusters.
     passes_http2: bool = False
-    # Whether it has set STICKY_SPLITS_KEY. Affects routes.
+    # Whether the client has set STICKY_SPLITS_KEY. Affects routes.
     wants_sticky_splits: bool = False
 
 
@@ -107,7 +110,7 @@ class Listing(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One resource. It is kept as JSON, which the garbage collector need not visit."""
+    """One xDS resource. It is kept as JSON bytes, to spare the garbage collector."""
 
     name: str
     # A hash of the content: the same on every replica, and after a restart.
@@ -116,7 +119,8 @@ class Resource:
     # The first piece then ends with an item of that list, the following pieces each
     # have a comma and more items, and the last piece is END.
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
-    # For routes: the clusters that a wildcard must include while a client has them.
+    # Only for routes: the clusters that a client's wildcard must include for as long as
+    # the client has these routes.
     clusters: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
 
     @classmethod
@@ -127,7 +131,10 @@ class Resource:
 
     @property
     def document(self) -> Document:
-        """A freshly decoded copy. A list in several pieces becomes a lazy iterator."""
+        """The resource as a newly decoded dict.
+
+        If its last list is stored in several pieces, that list is a lazy iterator.
+        """
         first, *others = self.pieces
         document: Document = orjson.loads(first + END if others else first)
         if others:
@@ -138,12 +145,15 @@ class Resource:
 
 
 def encoded(value: object) -> bytes:
-    """Encode JSON for caching. Copy it, as orjson's result occupies at least 4 KiB."""
+    """Encode JSON for caching.
+
+    The bytes are copied, because orjson's result occupies at least 4 KiB of memory.
+    """
     return bytes(memoryview(orjson.dumps(value)))
 
 
 def version_of(pieces: Iterable[bytes]) -> str:
-    """Return the version of a content."""
+    """Return a hash of the content, for use as its version."""
     digest = sha256()
     for piece in pieces:
         digest.update(piece)

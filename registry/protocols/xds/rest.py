@@ -1,12 +1,13 @@
-"""`POST /v3/discovery:…`: Envoy's REST discovery, held until something changes.
+"""`POST /v3/discovery:…`: Envoy's REST discovery, as long polling.
 
-Envoy reads 304 as "nothing new".
+A request waits until something changes. If nothing does, it gets 304, which Envoy
+treats as "nothing new".
 
-Envoy asks for clusters and for routes in separate requests, even at different replicas,
-and answers 503 while a route names a cluster that it does not have. No replica knows
-what an Envoy has, so the order is enforced by delays:
+Envoy asks for clusters and for routes in separate requests, possibly to different
+replicas. It responds with 503 while a route names a cluster that it does not have. No
+replica knows which resources an Envoy has, so we use delays to enforce this order:
 
-    new clusters at once -> routes after a delay -> end of the former clusters
+    new clusters at once -> routes after a delay -> removal of the former clusters
 """
 
 import asyncio
@@ -40,24 +41,26 @@ from registry.state.catalog.outages.callers import EVERYTHING
 from registry.support.bounded_map import BoundedMap
 
 SENT_UNTIL_REJECTED = 3
-# How many subscriptions are remembered. The one that has gone longest without a
-# response is evicted first.
+# For how many subscriptions ``Repeats`` remembers the recent responses. The
+# subscription whose last response is oldest is evicted first.
 MAX_REMEMBERED = 10_000
 _SENDS_REMEMBERED = 12
 
 PREFIX = "/v3/"
-# Envoy lists all its extensions in each request.
+# The body limit is high, because Envoy lists all its extensions in each request.
 MAX_BODY_BYTES = 512 * 1024
 TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
-# A request is held for this share of its timeout. Without a timeout it is not held.
+# A request waits for a change for this fraction of the timeout in TIMEOUT_HEADER.
+# Without that header, it gets an immediate response.
 HELD_SHARE = 0.8
 MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
-# How long new routes are delayed, so that Envoy can first get a cluster and its
-# endpoints. With positional cluster names, calls can go to the wrong subset during the
-# delay. So only stable names use the longer delay, which allows for a busy Envoy.
+# How long new routes are delayed, so that Envoy can first get their clusters and
+# endpoints. A longer delay is safer for a busy Envoy. With positional cluster names,
+# however, calls can go to the wrong subset during the delay, so only clients with
+# stable names get the longer delay.
 ROUTES_DELAY_S, STABLE_ROUTES_DELAY_S = 0.8, 2.0
 
 _PATHS = {
@@ -65,7 +68,7 @@ _PATHS = {
     f"{PREFIX}discovery:endpoints": ResourceType.ENDPOINTS,
     f"{PREFIX}discovery:routes": ResourceType.ROUTE,
 }
-# The services are in the body.
+# The rule names no services, because they are in the body. The handler checks them.
 _RULE = Rule(Permission.DISCOVER, is_routine=True)
 _TOO_LARGE = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
 _NO_REASON = "unknown: Envoy gives none over REST; see its log"
@@ -126,7 +129,8 @@ class RestDiscovery:
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
-            # Routes that change during the delay would need a delay of their own.
+            # Take the response now, before the delay. Routes that change during the
+            # delay would need a delay of their own.
             version, pieces = answer.version, answer.pieces
             is_new = version not in (asked.version, unwanted)
             if is_new and kind is ResourceType.ROUTE and asked.version and held_s:
@@ -134,7 +138,8 @@ class RestDiscovery:
                 is_new = await self._wait_for(due_s, request, answer, until_s)
             headers = await self._reach()
             judge_again(request)
-            # If it differs, send 304; Envoy asks again.
+            # If the token's permissions changed during the wait, the response may no
+            # longer fit them. Send 304 in that case, and Envoy will ask again.
             if judged_grant(request) is not grant:
                 is_new &= self._question(request, kind, asked) == question
             if not is_new:
@@ -150,9 +155,9 @@ class RestDiscovery:
     def _note(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> None:
-        # An Envoy that got all clusters asks for the endpoints of each, possibly at
-        # other replicas, so those requests say nothing about what it calls. We
-        # recognize them by the timeout that we wrote into its clusters.
+        # An Envoy that got all clusters asks for the endpoints of each cluster,
+        # possibly at other replicas. Such requests do not show which services it calls.
+        # We recognize them by their timeout, which we wrote into the Envoy's clusters.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy
@@ -168,15 +173,18 @@ class RestDiscovery:
     def _routes_due_s(self, asked: DiscoveryRequest, held_s: float) -> float:
         delay_s = ROUTES_DELAY_S
         if self._cache.has_stable_names(asked.client, asked.caller):
-            # A delay longer than the request is held could starve it while policies
-            # keep changing.
+            # Do not delay the routes for longer than the request may wait. Otherwise
+            # the client might never get routes while policies keep changing.
             delay_s = max(delay_s, min(STABLE_ROUTES_DELAY_S, held_s))
         return self._cache.former.changed_s + delay_s
 
     async def _wait_for(
         self, due_s: float, request: web.Request, answer: RestResponse, until_s: float
     ) -> bool:
-        """Wait until ``due_s`` of the loop's clock. Return False if time runs out."""
+        """Wait until ``due_s`` on the event loop's clock.
+
+        Return False if the request's deadline ``until_s`` comes first.
+        """
         loop = asyncio.get_running_loop()
         # Loop, because another change ends a wait early.
         while (left_s := due_s - loop.time()) > 0:
@@ -208,7 +216,7 @@ class RestDiscovery:
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
     async def _reach(self) -> dict[str, str]:
-        """Raise unless this replica may serve reads (I10). Return the age header."""
+        """Raise unless this replica may serve reads. Return the age header."""
         age_ms = (await self._context.reach()).age_ms
         return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 
@@ -268,17 +276,19 @@ def _error_response(request: Request, error: RegistryError) -> web.Response:
 
 
 class Repeats:
-    """Recognizes that an Envoy rejects a response: over REST it sends no NACK.
+    """Detects that an Envoy rejects a response. Over REST, Envoy sends no NACK.
 
-    Envoy just asks again with the version that it had before. One repeat proves
-    nothing: a response may be lost, and Envoys may share an id. So the same version
-    must have been sent several times on one connection, without being accepted in
-    between. Only hashes are kept, as clients choose the texts.
+    After a rejection, Envoy just asks again with the version that it had before. One
+    such repeat does not prove a rejection, because a response may be lost, and several
+    Envoys may share an id. We assume a rejection once the same version has been sent
+    several times on one connection without being accepted. Only hashes are kept,
+    because clients choose the ids and versions.
     """
 
     def __init__(self) -> None:
-        # By subscription: a hash for each recent response, of its connection, the
-        # client's version and the version sent.
+        # Maps a subscription to one hash for each of its recent responses. The hash
+        # covers the connection, the version that the client had, and the version that
+        # we sent.
         self._sent = BoundedMap[int, tuple[int, ...]](MAX_REMEMBERED)
 
     def is_rejected(
@@ -299,7 +309,11 @@ class Repeats:
         answer: RestResponse,
         version: str,
     ) -> None:
-        """Record that a version was sent. Only Envoy counts, as tools repeat freely."""
+        """Record that a version was sent.
+
+        Only Envoys are tracked, because other tools repeat a request without rejecting
+        anything.
+        """
         if asked.is_envoy:
             subscription = hash((asked.node_id, answer.question))
             sends = (*self._sent.pop(subscription, ()), _send(request, asked, version))

@@ -1,7 +1,8 @@
 """The responses of REST discovery. Clients with the same ``Question`` share one.
 
-A response is updated service by service, and once for all requests that wait for it. So
-a change that alters none of its resources wakes no request.
+When a service changes, only that service's resources in the response are rebuilt, once
+for all waiting requests. If those resources turn out to be the same, no request is
+woken.
 """
 
 import asyncio
@@ -22,10 +23,11 @@ from registry.protocols.xds.resources import (
     version_of,
 )
 
-# The most resources and names in all responses that no request is using. Beyond this,
-# the least recently used responses are evicted.
+# The size limit for cached responses that no request is using, as the total number of
+# their resources and names. Beyond it, the least recently used responses are evicted.
 MAX_IDLE_RESOURCES = 50_000
-# A response that no client has asked for in this time is dropped with the next request.
+# A cached response that has been unused for this long is dropped when the next request
+# is handled.
 IDLE_S = 60.0
 # The approximate memory of one resource or name in a response.
 _RESOURCE_BYTES = 1_000
@@ -174,7 +176,11 @@ class RestResponse:
 
 
 class Answers:
-    """The cache of responses. Those in use are bounded by the number of connections."""
+    """The cache of responses.
+
+    Its size limit applies only to unused responses. The number of responses in use is
+    bounded by the number of connections.
+    """
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
@@ -194,7 +200,7 @@ class Answers:
 
     @contextmanager
     def using(self, question: Question) -> Iterator[RestResponse]:
-        """Keep the response to a question while the block lasts."""
+        """Provide the response to a question, and keep it cached during the block."""
         answers, now_s = self._answers, asyncio.get_running_loop().time
         if (answer := answers.get(question)) is None:
             answer = RestResponse(question, self._cache)

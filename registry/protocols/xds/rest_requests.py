@@ -21,7 +21,8 @@ from registry.state.catalog import limits
 
 MAX_NAMES = 2_000
 MAX_NAME_CHARS = 256
-# In ``node.metadata``: the Envoy's own cluster for the registry.
+# A key in ``node.metadata``: the name of the cluster through which this Envoy reaches
+# the registry.
 CLUSTER_KEY = "registry_cluster"
 
 
@@ -86,7 +87,8 @@ class DiscoveryRequest:
 def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
     """Read the request for one kind. Raises InvalidJson or InvalidField.
 
-    ``host`` is the header Host, in which Envoy names its own cluster for the registry.
+    ``host`` is the Host header. Envoy sets it to the name of the cluster through which
+    it reaches the registry.
     """
     try:
         snake = msgspec.json.decode(body.strip() or b"{}", type=_SnakeBody)
@@ -122,11 +124,14 @@ def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
 
 
 def _caller(node: _Node, kind: ResourceType, host: str) -> ClientContext:
-    """Keep only what affects this resource type, so more clients share a response."""
+    """Return the client's properties that affect this resource type.
+
+    Other properties are left out, so that more clients can share a response.
+    """
     if kind is ResourceType.ENDPOINTS:
         zone = (node.locality or _Locality()).zone or ""
-        # One character more than the limit, so that a truncated zone still matches no
-        # instance.
+        # Truncate to one character more than a valid zone can have, so that an overlong
+        # zone still matches no instance.
         return ClientContext(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
     metadata = node.metadata or {}
     caller = ClientContext(

@@ -32,8 +32,8 @@ from registry.state.catalog.policies.policy import (
     attribute_name,
 )
 
-# For a Host that is not a service. Envoy's own 404 would look like a service's
-# response.
+# The route for a Host header that names no service. It responds with 503, because
+# Envoy's default 404 would look like a response from a service.
 UNKNOWN_HOST: Document = {
     "name": "registry/unknown",
     "domains": ["*"],
@@ -52,15 +52,15 @@ UNKNOWN_HOST: Document = {
 _WEIGHT_PER_PCT = 1_000
 # gRPC makes at most this many attempts, and logs an error if it is asked for more.
 _MAX_GRPC_ATTEMPTS = 5
-# For a retry, Envoy picks up to this many times to get a different instance. A dead
-# instance has the fewest open calls, so with ``least_connections`` it wins nearly every
-# pick.
+# For a retry, Envoy repeats its choice of an instance up to this many times, to find
+# one that it has not tried yet. The number is high because with ``least_connections``,
+# a dead instance has the fewest open calls and wins nearly every time.
 _MAX_DRAWS = 1_000
-# One extra attempt: Envoy chooses the priority first, so it may try a zone's only
-# instance twice.
+# Envoy gets one more attempt than our library. It chooses the priority (zone) before
+# the instance, so it may try a zone's only instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
-# A hashed call never moves to another priority, so it needs enough attempts to get a
-# dead instance ejected.
+# With consistent hashing, a retry never moves to another priority. A call therefore
+# needs enough attempts to get a dead instance ejected.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
@@ -76,7 +76,7 @@ _ANOTHER_INSTANCE = extension(
 
 
 def listener(name: str, service: str) -> Document:
-    """Return what a gRPC client asks for first if its target is ``xds:///NAME``."""
+    """Return the listener, which a gRPC client of ``xds:///NAME`` asks for first."""
     manager = typed(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix=service,
@@ -109,7 +109,10 @@ def virtual_host(
     client: Client,
     listing: Listing,
 ) -> Document:
-    """Return the routes of a service. ``strategy`` is the registry's default policy."""
+    """Return the routes of a service.
+
+    ``strategy`` is the registry's default load balancing strategy.
+    """
     is_stable, _, has_opted_in, is_sticky = listing
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
     usable = list(usable_routes(service, policy, is_stable=is_stable))
@@ -131,8 +134,8 @@ def virtual_host(
         retries = [([], _grpc_retries(policy.retry))]
     else:
         retries = _envoy_retries(policy, is_hashed=is_hashed, has_opted_in=has_opted_in)
-        # Turn off the timeout: it covers the whole response, so Envoy's default of 15 s
-        # would end streams.
+        # Turn off Envoy's route timeout. It covers the whole response, so its default
+        # of 15 s would end streams.
         common["timeout"] = "0s"
     routes = [
         {
@@ -143,7 +146,7 @@ def virtual_host(
         for methods, retry in retries
     ]
     host: Document = {"name": service, "domains": domains, "routes": routes}
-    if has_opted_in:  # The access log's reports need these fields.
+    if has_opted_in:  # We need these fields to turn access log entries into reports.
         host["include_request_attempt_count"] = True
         for route in host["routes"]:
             route["name"] = ROUTE_PREFIX + service
@@ -163,7 +166,10 @@ def clusters_in(virtual_hosts: list[Document]) -> set[str]:
 
 
 def with_unreachable(configuration: Document, clusters: set[str]) -> Document:
-    """Append routes to these clusters after the catch-all route, so none matches."""
+    """Append a route to each of these clusters, after the catch-all route.
+
+    No call can match the new routes, but they make a gRPC client load the clusters.
+    """
     (host,) = configuration["virtual_hosts"]
     added = [
         {"match": {"prefix": ""}, "route": {"cluster": name}}
@@ -203,8 +209,9 @@ def _target(route: Route, names: list[str], is_sticky: bool, end: str = "") -> D
 def _grpc_retries(retry: Retry) -> Document:
     """Return gRPC's retry policy, if the service's rules allow one.
 
-    No gRPC call is known to be idempotent, and gRPC reports all these errors as
-    UNAVAILABLE.
+    We cannot know whether a gRPC call is idempotent, so a policy that retries only
+    idempotent calls gets no retries. gRPC reports connection errors, resets and 503 all
+    as UNAVAILABLE, so they share one retry condition.
     """
     is_wanted = not {"connect_error", "reset", "503", "5xx"}.isdisjoint(retry.on)
     if retry.idempotent_only or retry.attempts == 1 or not is_wanted:
@@ -244,9 +251,10 @@ def _wider_search(policy: Policy) -> Document:
     priority = extension(
         "envoy.retry_priorities.previous_priorities",
         "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
-        # With 2, a retry tries our own instances again before it moves to a failover.
-        # Without a failover use 1, because with 2 Envoy keeps the same priority for the
-        # next try, even if an ejection has left it empty.
+        # `update_frequency` is the number of attempts before Envoy moves to the next
+        # priority. With a failover, 2 makes a retry try our own instances once more
+        # first. Without a failover we use 1, because with 2, Envoy would stay in the
+        # same priority even if an ejection has left that priority empty.
         update_frequency=2 if policy.failover else 1,
     )
     return {"host_selection_retry_max_attempts": _MAX_DRAWS, "retry_priority": priority}

@@ -6,11 +6,12 @@
     shop/1.0/v2,v1,*    the same by its stable name: v2, or else v1, or else any version
     shop/0/+websocket   the same instances as shop/0, for a sticky gateway's WebSockets
 
-A client gets routes and endpoints at different moments, even from different replicas. A
-positional name can mean a different subset in each, and then calls go to the wrong
-instances. A stable name spells out its subsets, so it means the same to every replica
-under every policy. It keeps the position, which names the cluster in Envoy's
-statistics.
+Names such as ``shop/0`` are *positional*. A client gets its routes and its endpoints at
+different moments, possibly from different replicas. If the policy changes in between, a
+positional name can mean one subset in the routes and another in the endpoints, and
+calls go to the wrong instances. A *stable* name spells out its subsets, so it means the
+same to every replica under every policy. It still begins with the positional name,
+which identifies the cluster in Envoy's statistics.
 """
 
 import re
@@ -35,18 +36,21 @@ from registry.support.names.remote_names import SUFFIX_PATTERN
 
 # A subset whose stable name would be longer than this keeps its positional name.
 MAX_CLUSTER_CHARS = 1_024
-# The suffix of a cluster's WebSocket twin; see ``clusters.for_websockets``.
+# The suffix of a cluster's separate copy for WebSockets; see
+# ``clusters.for_websockets``.
 WEBSOCKET = "/+websocket"
 
 _ALL = Subset()
-# Only characters that need no escaping: gRPC's C core puts names into JSON unescaped.
+# Matches one subset in a stable name. It allows only characters that need no escaping
+# in JSON, because gRPC's C core puts cluster names into JSON unescaped.
 _WORD = r"(?:\*|[\w.~%-]+|=[\w=-]+)"
 _CLUSTER = re.compile(
     rf"{limits.NAME_PATTERN}{SUFFIX_PATTERN}"
     rf"(?:/\d\d?(?:\.\d\d?)?(?:/{_WORD}(?:,{_WORD}){{0,15}})?)?",
     re.ASCII,
 )
-# gRPC cannot match binary headers.
+# Matches the route conditions that xDS can express. Binary headers (`-bin`) are
+# excluded, because gRPC cannot match them.
 _HEADER = re.compile(r"header\.[a-z0-9!#$%&'*+.^_`|~-]+(?<!-bin)")
 
 
@@ -76,7 +80,8 @@ def usable_routes(
 ) -> Iterator[tuple[Route, list[str]]]:
     """Yield the routes that match by headers alone, each with its clusters.
 
-    A proxy knows no other attributes of a call, so the other routes never match.
+    Routes that match on other attributes are skipped, because a proxy does not know
+    those attributes of a call.
     """
     for number, route in enumerate(policy.routes):
         if all(_HEADER.fullmatch(attribute_name(name)) for name in route.match):
@@ -86,9 +91,10 @@ def usable_routes(
 
 
 def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[str]:
-    """Return the clusters that a wildcard has for the routes of a policy.
+    """Return the clusters that a wildcard subscription needs for a policy's routes.
 
-    A share of 0 % needs no stable name. Envoy's own routes may use its position.
+    With stable names, a share of 0 % gets no cluster. With positional names it does,
+    because routes in Envoy's own configuration may refer to it.
     """
     clusters: list[str] = []
     for route, names in usable_routes(service, policy, is_stable=is_stable):
@@ -107,7 +113,10 @@ def share_in_policy(cluster: str, policy: Policy) -> tuple[Route, int] | None:
 
 
 def share_in_name(cluster: str) -> tuple[Route, int]:
-    """Rebuild the route and share of a stable name; other names mean all instances."""
+    """Reconstruct a route and share from a stable cluster name.
+
+    For any other name, return a route to all instances.
+    """
     position = by_position(cluster)
     if cluster == position:
         return Route(), 0

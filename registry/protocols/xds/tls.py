@@ -1,10 +1,11 @@
 """How Envoy calls https instances, if its node has set OPT_IN_KEY. No I/O.
 
-Each endpoint chooses TLS by its metadata, so a service may mix both schemes. The
-certificate authorities are a secret in Envoy's own file.
+Each endpoint chooses TLS by its metadata, so a service may mix both schemes. The CA
+certificates come from a static secret in Envoy's own configuration file.
 
 Envoy compares a certificate with an endpoint's host name, but not with its IP address.
-So the cluster lists the addresses of all its https instances, and accepts any of them.
+For instances that are registered by IP address, the cluster therefore lists all their
+addresses, and accepts a certificate for any of them.
 """
 
 import re
@@ -28,7 +29,10 @@ def tls_host(one: Registration) -> str:
 
 
 def require_tls(endpoint: Document, host: str) -> None:
-    """Let a labelled endpoint choose one of its cluster's ``tls_options``."""
+    """Make an endpoint use one of the TLS settings from ``tls_options``.
+
+    The endpoint must already have its metadata.
+    """
     endpoint["endpoint"]["hostname"] = host
     match = {"tls": "ip" if _IP.fullmatch(host) else "name"}
     endpoint["metadata"]["filter_metadata"]["envoy.transport_socket_match"] = match
@@ -52,8 +56,8 @@ async def tls_options(instances: AsyncIterable[Instance]) -> Document:
             _match("name", [], auto_host_sni=True, auto_sni_san_validation=True)
         )
     if ips:
-        # Use one regex, as encoding thousands of separate matchers would stall the
-        # loop.
+        # Use one regex, because encoding thousands of separate matchers would block the
+        # event loop.
         regex = "|".join(sorted(ips)).replace(".", r"\.")
         any_ip = {"san_type": "IP_ADDRESS", "matcher": {"safe_regex": {"regex": regex}}}
         matches.append(_match("ip", [any_ip]))
@@ -68,7 +72,7 @@ def _match(kind: str, names: list[Document], **fields: object) -> Document:
             "validation_context_sds_secret_config": {"name": CA_SECRET},
         },
     }
-    # A resumed session would skip the check of the name.
+    # Turn off session resumption, which would skip the check of the certificate's name.
     fields |= {"common_tls_context": common, "max_session_keys": 0}
     socket = extension("tls", f"{TLS}.UpstreamTlsContext", **fields)
     return {"name": kind, "match": {"tls": kind}, "transport_socket": socket}

@@ -1,7 +1,8 @@
-"""Receives Envoy's access logs (ALS) as reports. Each Envoy worker has one stream.
+"""Receives Envoy's access logs (ALS), and turns their entries into call reports.
 
-The protocol cannot tell Envoy that an entry was dropped. So a replica counts the
-entries that it drops, and logs each reason once per caller.
+Each Envoy worker has one stream. The protocol has no way to tell Envoy that we dropped
+an entry. A replica therefore counts the entries that it drops, and logs each reason
+once per caller.
 """
 
 from collections import Counter, defaultdict
@@ -31,12 +32,12 @@ from registry.routing.callers.lookups import PICK, said_name
 from registry.support.names.addresses import NO_INSTANCE, host_port
 from registry.wire.fields import ANY_NAME
 
-# Older entries are dropped: they waited in a buffer, and say nothing about the current
-# state of their instances.
+# Entries older than this are dropped. They have waited in a buffer, and say nothing
+# about the current state of their instances.
 MAX_AGE_S = 10
 MAX_MESSAGE_BYTES = 1024**2
 # Messages up to this size are accepted even under overload, so that a flood from one
-# Envoy does not silence a quiet one.
+# Envoy does not block the reports of an Envoy with little traffic.
 SMALL_BYTES = 16 * 1024
 MAX_WARNINGS = 1_000
 _ADVICE = {
@@ -76,13 +77,19 @@ class AccessLogs(OpenStreams["LogStream"]):
 
 
 class EnvoyClock:
-    """Estimates an Envoy's clock, which may differ from ours, by its fastest entry."""
+    """Estimates the offset between an Envoy's clock and ours.
+
+    The estimate comes from the log entry that arrived with the least delay.
+    """
 
     def __init__(self) -> None:
         self._behind_s = self._late_since_s = inf
 
     def now_s(self, own_s: float, entries: Sequence[Any]) -> float:
-        """Return Envoy's time, given ours and the entries that have just arrived."""
+        """Return the current time on Envoy's clock.
+
+        ``own_s`` is our current time, and ``entries`` have just arrived.
+        """
         ended = next(
             (e for e in reversed(entries[-SLICE:]) if not is_in_flight(e)), None
         )
@@ -90,7 +97,8 @@ class EnvoyClock:
             behind_s = own_s - logged_s(ended or entries[-1])
             is_late = behind_s > self._behind_s + MAX_AGE_S / 2
             self._late_since_s = min(self._late_since_s, own_s) if is_late else inf
-            # A backlog ends soon. If entries stay late, Envoy's clock was set back.
+            # Entries may be late because of a backlog, but that ends soon. If they stay
+            # late, Envoy's clock was set back, so adopt the new offset.
             if behind_s < self._behind_s or own_s > self._late_since_s + MAX_AGE_S:
                 self._behind_s = behind_s
         return own_s - self._behind_s
@@ -106,7 +114,7 @@ class LogStream:
         self._call = call
         self._wire = wire
         self._began_s = shared.context.clock.now_s()
-        # Set from the first message.
+        # These two fields are set from the stream's first message.
         self._access: Access | None = None
         self._said: str | None = None
         self._clock = EnvoyClock()
@@ -156,7 +164,7 @@ class LogStream:
         self, entries: list[Any], now_s: float
     ) -> dict[str, list[LoggedCall]]:
         since_s = now_s - MAX_AGE_S
-        # Entries are in the order of their ends, so the first one is the oldest.
+        # Entries are ordered by the time their calls ended, so the first is the oldest.
         if logged_s(entries[0]) < since_s:
             fresh = [e for e in entries if logged_s(e) >= since_s or is_in_flight(e)]
             if old := len(entries) - len(fresh):
@@ -171,20 +179,22 @@ class LogStream:
         return found
 
     def _find_label(self, common: Any) -> str:
-        """Return a missing label from the cluster and IP address, or "".
+        """Derive the label ("SERVICE HOST:PORT") for a log entry that lacks one.
 
-        This works only for an instance that is registered with that IP address as its
-        host.
+        It is derived from the entry's cluster and IP address, so this works only for an
+        instance that is registered with that IP address as its host. Otherwise return
+        "".
         """
         catalog, at = self._shared.context.catalog, common.upstream_remote_address
         service = service_in(common.upstream_cluster)
         address = at.socket_address.address, at.socket_address.port_value
         for key in catalog.instances.keys_of(service, *address):
-            # Skip https instances: an Envoy without TLS fails at them even if they are
-            # healthy.
+            # Skip https instances. An entry without a label comes from an Envoy that
+            # calls them without TLS, which fails even if they are healthy.
             if (one := catalog.shown(key)) and not tls_host(one.registration):
                 return f"{service} {host_port(*address)}"
-        if catalog.counts(service)[0]:  # Otherwise it is a user's own cluster.
+        # Do not warn about clusters that the user defined.
+        if catalog.counts(service)[0]:
             self._drop(0, "ignored", service_name=service)
         return ""
 
@@ -198,8 +208,8 @@ class LogStream:
             self._drop(len(calls), "not_permitted", service_name=service)
             return
         said, token, address = self._said, access.token_name, self._call.caller.address
-        # Like a pick that finds nothing, a call without an instance can mark its
-        # service as down.
+        # If Envoy found no instance for the call, record a lookup. As with a failed
+        # pick, that can mark the service as down.
         is_missed = calls[-1].instance == NO_INSTANCE
         if is_missed and said is not None and access.allows(service):
             self._shared.context.lookups.note((service, PICK, said, token), address)

@@ -1,21 +1,26 @@
 """The subscriptions of one stream, and the order of their responses. No I/O.
 
-No route may lead to a cluster that the client cannot use yet, or no longer has:
+No route may lead to a cluster that the client cannot use yet, or no longer has. Changes
+are therefore sent in this order:
 
-    new clusters -> their endpoints -> ACK of the clusters -> routes -> ACK of these
-    -> removal of the former clusters
+    new clusters -> their endpoints -> ACK of the clusters -> routes
+    -> ACK of the routes -> removal of the former clusters
 
 1. A wildcard subscription to clusters includes the clusters of all routes that the
-   client has or is about to get. So the order holds even if the catalog changes between
-   two lookups.
-2. Routes wait until the client has acknowledged or rejected their new clusters. Envoy
-   does so once the clusters have endpoints. A client that never does loses its stream.
-3. Routes that wait are not looked up again, so further changes cannot starve them.
-4. A client that reconnects has the routes of an earlier stream, and asks for the types
-   in any order. Its subset clusters are kept until it has our routes. It may never ask
-   for some types, so the caller ends the wait for them by resetting ``is_returning``.
+   client has or is about to get. This keeps the order even if the catalog changes
+   between our lookups of the routes and of the clusters.
+2. Routes are held back until the client has acknowledged or rejected their new
+   clusters. Envoy does that once the clusters have endpoints. If a client never
+   responds, its stream is ended.
+3. Routes that are held back are not looked up again, so further changes cannot delay
+   them forever.
+4. A client that reconnects still has the routes from its earlier stream, and asks for
+   the resource types in any order. We keep the subset clusters of those routes until
+   the client has our routes. The client may never ask for some types, so the caller
+   must eventually stop the wait for them by resetting ``is_returning``.
 
-gRPC uses no wildcard: it asks for the clusters of its routes. See ``transitions``.
+gRPC clients use no wildcard, but ask for the clusters of their routes by name. For
+them, see ``transitions``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -40,7 +45,7 @@ class Conversation[R: Versioned]:
         return sum(map(len, self.subscriptions.values()))
 
     def of(self, kind: ResourceType) -> Subscription[R]:
-        """Return the subscription that a request is about."""
+        """Return the subscription for a resource type, creating it if necessary."""
         if kind not in self.subscriptions:
             self.subscriptions[kind] = Subscription(
                 is_delta=self._is_delta, is_root=kind in _ROOTS
@@ -54,9 +59,10 @@ class Conversation[R: Versioned]:
             self._former_subsets |= frozenset(filter(is_subset, names))
 
     def to_look_up(self) -> Iterator[tuple[ResourceType, Subscription[R]]]:
-        """Yield the subscriptions.
+        """Yield the subscriptions in the order in which they must be looked up.
 
-        Look up each one's stale names before taking the next.
+        The caller must look up a subscription's stale names before it takes the next
+        subscription.
         """
         for kind in (
             ResourceType.LISTENER,
@@ -95,7 +101,8 @@ class Conversation[R: Versioned]:
                     continue
             if response := found[kind].respond():
                 if kind is ResourceType.CLUSTER and ResourceType.ENDPOINTS in found:
-                    # Envoy uses a changed cluster only after it got endpoints for it.
+                    # Resend the endpoints: Envoy uses a changed cluster only after it
+                    # has received endpoints for it again.
                     found[ResourceType.ENDPOINTS].repeat(response.changed)
                 return kind, response
         return None
@@ -125,7 +132,9 @@ class Conversation[R: Versioned]:
 
     def _routes_wait(self) -> bool:
         routes = self.subscriptions[ResourceType.ROUTE].unsent
-        # Envoy does not ask for clusters while one of them lacks its endpoints.
+        # A reconnected client has not asked for clusters yet, so hold the routes back.
+        # Envoy does not ask for clusters while one of its clusters still lacks
+        # endpoints.
         if self._is_expected(ResourceType.CLUSTER):
             return bool(routes)
         clusters = self.subscriptions.get(ResourceType.CLUSTER)

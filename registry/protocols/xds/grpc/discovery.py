@@ -1,9 +1,10 @@
-"""Runs xDS over gRPC, and closes its port periodically while partitioned.
+"""Runs xDS over gRPC, and closes the port periodically while partitioned.
 
-Ending the clients' streams is not enough to send them to another replica: gRPC keeps
-its connection, and for a new connection takes the first address that accepts. The port
-cannot stay closed either: if no replica has a leader, a client that starts needs the
-last known state.
+A partitioned replica should send its clients to another replica. Ending their streams
+is not enough for that: a gRPC client keeps its connection, and when it does reconnect,
+it takes the first address that accepts. We therefore close the port. The port cannot
+stay closed, though, because if no replica has a leader, a newly started client still
+needs the last known state.
 """
 
 import asyncio
@@ -96,7 +97,8 @@ class GrpcDiscovery:
         self.logs.end_all(lambda: NotCaughtUp(PARTITIONED))
         await self.server.pause()
         await asyncio.sleep(bounds.closed_s)
-        # A replica that has not caught up would refuse every client.
+        # Keep the port closed until this replica has caught up, because it would refuse
+        # every client anyway.
         while not self._is_caught_up():
             await asyncio.sleep(bounds.check_every_s)
         while True:

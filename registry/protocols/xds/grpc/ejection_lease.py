@@ -1,9 +1,12 @@
-"""Suspends Envoy's ejection by failure rate while the breakers get its reports.
+"""Suspends Envoy's ejection by failure rate while our breakers get its reports.
 
-At a quiet service, one outside client's failures can be all the calls of an interval,
-and would get a healthy instance ejected. But while the registry is down, only the
-failure rate finds a failing instance. So a runtime layer (RTDS) turns that ejection
-off, and Envoy drops the layer unless a replica renews it.
+If a service has little traffic, one external client's failed calls can be all the calls
+in an interval, and Envoy would eject a healthy instance. Our circuit breakers do not
+make that mistake. While the registry is down, however, only Envoy's failure rate can
+detect a failing instance.
+
+We therefore turn that ejection off with a runtime layer (RTDS) that has a TTL, like a
+lease. If no replica renews the layer, Envoy drops it, and the ejection is on again.
 """
 
 from functools import cache
@@ -20,7 +23,7 @@ _RATE = "outlier_detection.enforcing_failure_percentage"
 
 @cache
 def response(*, suspends: bool) -> bytes:
-    """Return a message of delta ADS that renews the lease, or ends it."""
+    """Return a delta ADS message that suspends the ejection, or turns it back on."""
     runtime = Runtime(name=EJECTION_LAYER)
     if suspends:
         runtime.layer.update({_RATE: 0, f"{_RATE}_local_origin": 0})

@@ -1,8 +1,9 @@
 """Turns resources into protobuf, once for all streams.
 
-Concatenating two encoded messages yields one message with the fields of both. So a
-response is a header and the bytes of its resources, and a list of endpoints is the
-concatenation of their bytes.
+Concatenating two encoded messages yields one message with the fields of both. We can
+therefore build a response by concatenating a header and the cached bytes of each
+resource. In the same way, a list of endpoints is built from the cached bytes of each
+endpoint.
 """
 
 import asyncio
@@ -46,8 +47,8 @@ for _extension in (
 ):
     importlib.import_module(f"envoy.extensions.{_extension}")
 
-# The encoded bytes of each item of a long list, by its JSON. The next version of the
-# resource reuses most of them.
+# Maps the JSON of each item in a long list to the item's protobuf bytes. The next
+# version of the resource reuses most of these bytes.
 Pieces = dict[bytes, bytes]
 
 
@@ -59,7 +60,7 @@ class Encoded:
     ) -> None:
         self.version = resource.version
         self.clusters = resource.clusters
-        # ``transitions`` builds on the routes that a client has.
+        # Routes also keep their JSON form, which ``transitions`` extends.
         self.routes = resource if kind is ResourceType.ROUTE else None
         self.pieces = pieces
         self._name = resource.name
@@ -86,8 +87,8 @@ class Encoder:
         self._newest: WeakValueDictionary[tuple[ResourceType, str], Encoded] = (
             WeakValueDictionary()
         )
-        # The encodings in progress. Other streams that need the same resource wait for
-        # them.
+        # The encodings in progress. Another stream that needs the same resource waits
+        # for the event instead of encoding it again.
         self._building: dict[tuple[ResourceType, str, str], asyncio.Event] = {}
 
     async def encode(self, kind: ResourceType, resource: Resource) -> Encoded:
@@ -137,7 +138,8 @@ def response_bytes(
 ) -> bytes:
     """Encode a response.
 
-    ``version`` is the catalog's index; clients compare content.
+    ``version`` is the catalog's index. It may change although no resource has, which is
+    harmless because clients compare the content.
     """
     common = {"type_url": kind.value, "nonce": response.nonce}
     resources = response.resources.values()

@@ -1,17 +1,20 @@
 """Decides whether an instance is to blame for a bad call through Envoy. No I/O.
 
-At the edge, untrusted clients choose the path, the routing key, and when to give up.
-So:
+At an edge gateway, untrusted clients choose the URL path, the routing key, and when to
+give up. They must not be able to get a healthy instance ejected. A failure that is
+*excused* is ignored by the circuit breakers. The rules are:
 
 1. An abandoned call counts as hung only if its instance has answered no other call
-   meanwhile, and the call waited far longer than successes on the *same path* take.
-2. A path that has never worked, while others do, says nothing about an instance.
-3. If routing keys choose the instance, its peers get different calls, so a comparison
-   with them cannot excuse it. Then bad calls count only once its good calls have
-   stopped.
-4. Failures that only one client has, while another succeeds, are that client's fault.
+   meanwhile, and the call waited far longer than successful calls to the *same path*
+   take.
+2. A failure is excused if its path has never worked, while other paths do.
+3. If routing keys choose the instance, each instance gets different calls, so comparing
+   it with the other instances is meaningless. In that case, an instance's failures
+   count only once it has stopped having successes.
+4. If only one client has failures while another client succeeds, the failures are that
+   client's fault.
 
-Paths that differ only in ids count as one path. Only their hashes are kept.
+Paths that differ only in ids count as one path. Only hashes of paths are kept.
 """
 
 from math import inf
@@ -24,18 +27,22 @@ from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
 from registry.wire.traffic import InstanceTraffic
 
-# Beyond MAX_PATHS, all further paths of a service count as one. That happens if its ids
-# have no digits, and so are not recognized.
+# Once a service has MAX_PATHS known paths, all further paths count as a single path.
+# That happens if the ids in its paths have no digits, because we do not recognize those
+# as ids.
 MAX_PATHS, _OTHER_PATHS = 64, 0
 MAX_INSTANCES = 10_000
-# Learning a path is costly, so at most this many successes per second are used.
+# At most this many successful calls per second are used to learn which paths work and
+# how long they take, because that is costly.
 LEARNED_PER_S = 32
 # If a service has had no success at all, a call must wait this long to count as hung.
 UNKNOWN_S = 2.5
-# How long a success excuses failures on other paths, and slow calls.
+# For this long after a success, failures on paths that never worked are excused, and so
+# are slow calls.
 WORKS_FOR_S = 60.0
-# A success excuses failures with client-chosen routing keys for GAPS times the gap
-# between successes, and for at least MIN_WORKS_FOR_S.
+# After a success, an instance's failures with client-chosen routing keys are excused
+# for GAPS times the interval between its last two successes, but for at least
+# MIN_WORKS_FOR_S.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
 # The approximate memory of one path, and of one instance.
@@ -43,11 +50,15 @@ PATH_BYTES, INSTANCE_BYTES = 2_200, 1_000
 
 
 class _Clients(Struct, gc=False):
-    """The last client that has failed, and the last two that have succeeded."""
+    """Tracks which clients fail and succeed, to detect that only one client fails.
+
+    It remembers the last client that failed, and the last two that succeeded.
+    """
 
     failed_by: int = 0
     passed_by: int = 0
-    # Until when the success of the last client counts, and that of the one before.
+    # Until when the last successful client's success counts as evidence that calls
+    # work, and the same for the successful client before it.
     until_s: float = -inf
     former_until_s: float = -inf
 
@@ -82,7 +93,8 @@ class Blame:
         self._passed_s = -inf
         self._second = self._learned = 0
         self._clients = _Clients()
-        # While no path is known: whether the service works for any replica's callers.
+        # Whether calls to the service succeed anywhere in the cluster. Used only while
+        # no working path is known.
         self._is_working = False
         self._asked_s = -inf
 
@@ -91,19 +103,22 @@ class Blame:
         return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
 
     def needs_traffic(self, now_s: float) -> bool:
-        """True if no path is known, as after a restart, and ``learn`` is due."""
+        """True if the caller should call ``learn`` now.
+
+        That is needed periodically while no working path is known, as after a restart.
+        """
         return not self._paths and now_s >= self._asked_s + ASK_EVERY_S
 
     def learn(self, traffic: list[InstanceTraffic], now_s: float) -> None:
-        """Learn from the last minute's cluster-wide calls if the service works."""
+        """Note whether any call to the service has succeeded in the last minute."""
         self._is_working = any(i.calls > i.errors + i.given_up for i in traffic)
         self._asked_s = now_s
 
     def works_elsewhere(self) -> bool:
-        """True if no path can be judged, but the service works for others.
+        """True if we know no working path, but the service works for other callers.
 
-        This excuses all instances alike. Excusing only those with known successes would
-        make the others stand out.
+        Failures are then excused for all instances. If we excused only instances with
+        known successes, the remaining instances would look worse by comparison.
         """
         return not self._paths and self._is_working
 
@@ -121,7 +136,9 @@ class Blame:
         if not is_slow:
             one.quick_s = now_s
         if call.status >= FIRST_ERROR_STATUS:
-            return  # An error status teaches nothing: any path can be refused quickly.
+            # An error status does not show that a path works: any path can be refused
+            # quickly.
+            return
         self._passed_s = now_s
         self._clients.passed(call.client, now_s + WORKS_FOR_S)
         one.clients.passed(call.client, one.works_until_s)
@@ -138,7 +155,8 @@ class Blame:
         waited_s, passed_s = call.waited_s, self._of(call).passed_s
         if waited_s < ALONE_S or passed_s > now_s - waited_s:
             return False
-        # A stream or a long poll hangs only if other instances respond meanwhile.
+        # A stream or a long poll counts as hung only if other instances have responded
+        # meanwhile.
         others_respond = self._passed_s > now_s - waited_s
         if call.outcome != "cancelled" and not others_respond:
             return False
@@ -150,7 +168,7 @@ class Blame:
         )
 
     def failed(self, call: LoggedCall, now_s: float) -> None:
-        """Record a failure, and mark it if it is excused or its client's fault."""
+        """Record a failure, and set its ``is_excused`` and ``is_clients_fault``."""
         is_bad = self._is_bad_path(call, now_s)
         is_alone_here = self._of(call).clients.fails_alone(call.client, now_s)
         call.is_excused = is_bad or is_alone_here or self.works_elsewhere()
@@ -163,7 +181,10 @@ class Blame:
         return call.outcome == "timeout" or now_s - self._passed_s < WORKS_FOR_S
 
     def serves_others(self, call: LoggedCall, now_s: float) -> bool:
-        """True if a failure with a client-chosen key must not eject the instance."""
+        """True if a failure with a client-chosen routing key is excused.
+
+        It is if the path has never worked, or if the instance has had a recent success.
+        """
         is_strange = bool(self._paths) and self._path_of(call) not in self._paths
         return is_strange or now_s < self._of(call).works_until_s
 
@@ -172,9 +193,9 @@ class Blame:
         return now_s - self._of(call).quick_s < WORKS_FOR_S
 
     def apply_quota(self, call: LoggedCall, now_s: float) -> None:
-        """Mark a call that exceeds its client's quota.
+        """Mark a call that exceeds its client's quota (see ``log_clients``).
 
-        Like a retry, it is not compared.
+        Like a retry, such a call is left out when versions are compared.
         """
         if not call.retry and not self._of(call).quotas.admits(call.key_hash, now_s):
             call.retry = call.is_surplus = True

@@ -1,11 +1,14 @@
 """Keeps a single client of a sticky route from deciding a canary release. No I/O.
 
-An untrusted client can collect cookies that all lead to one version. So:
+On a sticky route, a cookie chooses the version. An untrusted client can collect many
+cookies that all lead to one version, and so skew the comparison of versions. Two rules
+prevent that:
 
-1. A call is reported with its client's address as its routing key. A single key never
-   proves a version worse.
-2. A client's calls beyond its quota are not compared. A flood of good calls could
-   otherwise hide a version's faults, or make the other version look bad.
+1. A call is reported with its client's address as its routing key, instead of the
+   cookie. The failures of a single routing key are never enough to judge a version as
+   worse.
+2. A client's calls beyond its quota are left out of the comparison. A flood of good
+   calls could otherwise hide a version's faults, or make the other version look bad.
 """
 
 from contextlib import suppress
@@ -14,7 +17,8 @@ from statistics import median_low
 
 from registry.selection.results import GROUPS, key_hash_of
 
-# A client's quota is FACTOR times the median client's calls, plus FREE_CALLS.
+# A client's quota is FACTOR times the number of calls of the median client, plus
+# FREE_CALLS. The counts are halved every HALF_LIFE_S.
 FACTOR, FREE_CALLS = 2, 5
 HALF_LIFE_S = 30
 # IPv6 clients are grouped by /48, because one person can own a whole /48.
@@ -30,7 +34,7 @@ def key_hash_of_client(address: str) -> int:
 
 
 class Quotas:
-    """Counts one instance's recently compared calls, by their clients' hash buckets."""
+    """Counts the recent calls to one instance, by the hash bucket of their client."""
 
     __slots__ = ("_counts", "_period")
 
@@ -38,7 +42,7 @@ class Quotas:
         self._counts, self._period = [0] * (GROUPS + 1), 0
 
     def admits(self, key_hash: int, now_s: float) -> bool:
-        """Count a call, unless its client has used up its quota."""
+        """Count a call and return True, or return False if its client is over quota."""
         if (periods := int(now_s / HALF_LIFE_S) - self._period) > 0:
             self._counts = [count >> periods for count in self._counts]
             self._period += periods

@@ -1,16 +1,20 @@
 """Turns an entry of Envoy's access log into the outcome of a call. No I/O.
 
-At the edge, untrusted clients decide how fast a request is sent and its response is
-read. An instance that times out such a client has not failed. So:
+At an edge gateway, untrusted clients decide how fast they send a request and read its
+response. An instance that times out such a slow client has not failed. The rules are
+therefore:
 
 1. The latency is the time from the end of the request to the response headers.
-2. While the request is incomplete, only a failed connection or a prompt response can be
-   a failure. The requests of WebSockets and gRPC streams count as incomplete, too.
-3. A response that breaks off is a failure only if it does so promptly.
-4. Other bad outcomes are "suspect". They count only when versions are compared, as slow
-   callers hit all versions alike.
-5. An abandoned call counts as having waited for its instance only if the request was
-   complete, and too little of the response had arrived for a slow reader to block it.
+2. If the request was not sent completely, the call counts as a failure only if the
+   connection failed, or the instance sent an error response within ``PROMPT_MS``. The
+   requests of WebSockets and gRPC streams count as incomplete, too.
+3. A response that breaks off counts as a failure only if it breaks off within
+   ``PROMPT_MS`` of its headers.
+4. Other bad outcomes are "suspect". They count only when versions are compared, because
+   slow clients affect all versions alike.
+5. If the client abandons a call, the wait is attributed to the instance only under two
+   conditions: the request was complete, and so little of the response had arrived that
+   a slow client cannot have blocked it.
 
 Entries contain paths, queries and routing keys. Never log them.
 """
@@ -37,7 +41,7 @@ from registry.protocols.xds.log_config import (
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
 from registry.support.names.addresses import NO_INSTANCE
 
-# The outcome of a call that hangs, or whose caller may have made it fail.
+# The outcome of a call that hangs, or whose failure may have been caused by its client.
 SUSPECT = "suspect"
 PROMPT_MS = 1_000.0
 # Envoy may stop reading a response once this much of it is buffered for the caller.
@@ -45,8 +49,8 @@ BUFFER_BYTES = 32_000
 _UPGRADED = 101
 _MAX_PATH_CHARS = 128
 _MAX_LABEL_CHARS = 1_024
-# Cached so that calls share their name strings, which makes them faster to group and
-# smaller to keep.
+# Splits a label into service and instance. It is cached so that calls share the
+# resulting strings, which makes them faster to group and smaller to keep.
 _parts = lru_cache(1_024)(str.partition)
 # The response flags that blame the instance. All other flags blame Envoy or its caller.
 _FAILURES = {
@@ -77,31 +81,37 @@ class LoggedCall(Struct, gc=False):
     key_hash: int = 0
     method: int = 0
     path: str = ""
-    # A hash of the client address that a gateway has seen.
+    # A hash of the end client's address, as the gateway saw it.
     client: int = 0
     # `is_sticky`: the routing key also chose the version. `is_surplus`: the call
     # exceeds its client's quota.
     is_sticky: bool = False
     is_surplus: bool = False
-    # True if the response had not ended, and nothing had broken it.
+    # True if the response was incomplete when Envoy logged the call, although no error
+    # had occurred.
     is_unfinished: bool = False
-    # How long the call waited for the whole response. 0 if its caller may be the cause.
+    # How long the call waited for the whole response. It is 0 if a slow client may have
+    # caused the wait.
     waited_s: float = 0.0
-    # For failures. Breakers ignore an excused one, and alerts do not blame the service
-    # for a client's fault.
+    # Set only for failures. Circuit breakers ignore a failure with `is_excused`. Alerts
+    # do not blame the service for a failure with `is_clients_fault`.
     is_excused: bool = False
     is_clients_fault: bool = False
 
 
 def logged_s(entry: Any) -> int:
-    """Estimate when Envoy wrote the entry. For a call in flight, its first entry."""
+    """Estimate when Envoy wrote a log entry.
+
+    A call in flight is logged repeatedly. For such a call, return the time of its first
+    entry.
+    """
     common = entry.common_properties
     took_s = IN_FLIGHT_S if is_in_flight(entry) else common.duration.seconds
     return int(common.start_time.seconds + took_s)
 
 
 def is_in_flight(entry: Any) -> bool:
-    """Return whether the attempt has not ended."""
+    """Return True if the call was still running when Envoy wrote the entry."""
     return not entry.common_properties.HasField("duration")
 
 
@@ -111,7 +121,7 @@ def call_in(
     """Return the call in an ``HTTPAccessLogEntry``, or None if it does not count.
 
     ``now_s`` is Envoy's time. ``find_label`` is called with the entry's common
-    properties if they lack a label.
+    properties if they lack the label that names the service and instance.
     """
     common = entry.common_properties
     kind = common.access_log_type
@@ -125,13 +135,15 @@ def call_in(
         return None
     if kind == UpstreamPeriodic:
         if not label or abs(now_s - logged_s(entry)) >= IN_FLIGHT_S / 2:
-            return None  # A call in flight counts only once.
+            return None  # Count only the first entry of a call in flight.
         common.duration.seconds = IN_FLIGHT_S
     status, duration = _status(entry.response), common.duration
     took_s, has_flags = duration.seconds, common.HasField("response_flags")
     if took_s or not status or has_flags:
         outcome, waited_ms = _result(common, status)
-    else:  # A shortcut of ``_result`` for the usual call, as reading fields is costly.
+    else:
+        # An inlined ``_result`` for the common case, because reading protobuf fields is
+        # slow.
         until_ns = common.time_to_first_upstream_rx_byte.nanos
         waited_ns = until_ns - common.time_to_last_upstream_tx_byte.nanos
         outcome = "success"
@@ -148,7 +160,8 @@ def call_in(
         is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
         if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
-        # As in the library, a call that has hung is compared again only if it fails.
+        # As in our client library, a call that was already counted as hung enters the
+        # comparison of versions again only if it finally fails.
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
@@ -217,8 +230,8 @@ def _result(common: Any, status: int) -> tuple[str, float]:
 def _refused_too_early(common: Any) -> bool:
     """True if Envoy refused a certificate only because its cluster was out of date.
 
-    A new https endpoint may reach Envoy before its cluster lists the address as a valid
-    name.
+    A cluster lists the IP addresses that certificates may have. Envoy may get a new
+    https endpoint before it gets the cluster with that endpoint's address.
     """
     names = common.upstream_transport_failure_reason.partition("SANs are [")[2]
     host = common.custom_tags[LABEL].partition(" ")[2].rpartition(":")[0].strip("[]")

@@ -1,9 +1,12 @@
 """Turns logged calls into reports. Most calls are aggregated, which costs far less.
 
-An aggregate ("sum") loses the order of its calls, and is sent only once per round. So a
-failure is reported at once, right after its instance's sum. The exceptions are an
-isolated failure among many good calls, and one after the breaker has just got many
-others.
+An aggregate ("sum") of an instance's calls is reported every ``ROUND_S``, and loses the
+order of those calls. Circuit breakers need failures promptly and in order. A failure is
+therefore reported on its own and at once, right after the sum of the instance's earlier
+calls.
+
+A failure goes into the sum instead if it is excused, if it is an isolated failure among
+many successes, or if many of the instance's failures have just been reported.
 """
 
 import asyncio
@@ -27,15 +30,17 @@ from registry.selection.results import (
 from registry.support.names.addresses import NO_INSTANCE
 
 ROUND_S = 2.0
-# The most latencies that a sum samples, and the most calls that it covers.
+# An aggregate keeps at most SAMPLE latencies, and is reported early once it has
+# MAX_CALLS calls.
 SAMPLE, MAX_CALLS = 16, 1_000
-# The most failures per instance and round that are reported singly. The rest are
-# summed.
+# The most failures of one instance that are reported individually within ROUND_S.
+# Further failures are aggregated.
 MAX_SINGLES = 16
 _HUNG = "hung"
 MAX_BLAME_BYTES = 16 * 1024**2
 
-# An Envoy's declared name (None if it is only an observer), token name and address.
+# Identifies an Envoy: the name that it declares, its token's name, and its address. The
+# declared name is None for a client that must not be recorded as a caller.
 Envoy = tuple[str | None, str, str]
 # The Envoy, the service and the instance.
 _Key = tuple[Envoy, str, str]
@@ -78,7 +83,8 @@ class LogSums:
             )
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
             if call.is_sticky and is_split and excuses:
-                is_chosen = True  # Its version may have only one instance.
+                # The routing key chose the version, which may have only one instance.
+                is_chosen = True
                 blame.apply_quota(call, now_s)
             if call.is_unfinished and blame.has_hung(call, now_s):
                 call.outcome = _HUNG
@@ -93,7 +99,8 @@ class LogSums:
                 can_wait = is_enough or _recent_all_passed(kept)
             elif meaning in PASSED:
                 is_slow = call.latency_ms > settings.slow_ms
-                # Slow calls are reported singly, as a sum cannot mark a call as slow.
+                # Slow calls are reported individually, because an aggregate cannot mark
+                # one of its calls as slow.
                 can_wait = not is_slow or (is_chosen and blame.is_quick(call, now_s))
                 if not call.is_unfinished:
                     blame.passed(call, now_s, is_slow=is_slow)
@@ -109,7 +116,7 @@ class LogSums:
                 self._report(envoy, _single(call))
 
     async def run(self) -> None:
-        """Report the sums, until cancelled."""
+        """Report the aggregated calls every ``ROUND_S``, until cancelled."""
         while True:
             await asyncio.sleep(ROUND_S)
             self._singles.clear()
@@ -120,8 +127,8 @@ class LogSums:
         calls, in_a_row = self._kept.pop(key, []), []
         while calls and calls[-1].outcome != "success":
             in_a_row.append(calls.pop())
-        # A sum's sampled latencies represent all its calls, so surplus calls need a sum
-        # of their own.
+        # An aggregate's sampled latencies stand for all its calls. Calls over their
+        # client's quota are not sampled, so they get an aggregate of their own.
         surplus = [call for call in calls if call.is_surplus]
         others = [call for call in calls if not call.is_surplus]
         for some in filter(None, (surplus, others, in_a_row)):

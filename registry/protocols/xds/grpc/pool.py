@@ -1,8 +1,8 @@
 """Tracks the connections and memory of discovery and access log streams, by user.
 
-gRPC does not report a connection that has no stream, and cannot be told to close one.
-So we refuse and end only streams, and gRPC closes a connection soon after its last
-stream.
+gRPC does not tell us about a connection that has no stream, and we cannot ask it to
+close a connection. We can only refuse and end streams. gRPC then closes a connection
+soon after its last stream has ended.
 """
 
 import asyncio
@@ -18,12 +18,13 @@ from registry.http.watchers import MEMORY_SHARE
 from registry.limits.budgets.holdings import Holdings, refusal
 from registry.wire.limits import LimitUse
 
-# Measured sizes of a plain connection, a TLS connection, a stream, and a subscribed
-# name.
+# The measured memory of a plain connection, a TLS connection, a stream, and one
+# subscribed resource name.
 PLAIN_BYTES, TLS_BYTES, STREAM_BYTES, NAME_BYTES = 20_000, 58_000, 36_000, 300
-# A user that holds at most this much never loses a stream to make room.
+# A user whose streams take at most this much memory never has a stream ended to free
+# memory.
 LIGHT_BYTES = FEW_CONNECTIONS * (TLS_BYTES + STREAM_BYTES)
-# A connection without a stream stays for up to this long.
+# gRPC closes a connection at most this long after its last stream has ended.
 LINGERS_S = 2.0
 _MEMORY_FULL = "xDS streams fill the memory of this replica"
 
@@ -42,16 +43,17 @@ class Pool:
     def __init__(self, max_connections: int, *, has_tls: bool) -> None:
         self._max_connections = max_connections
         self._connection_bytes = TLS_BYTES if has_tls else PLAIN_BYTES
-        # A connection counts towards the first token that it shows, or else its
+        # Each connection is charged to the first token that it presents, or else to its
         # address.
         self.connections: Holdings[Peer] = Holdings()
-        # Estimated bytes, by stream.
+        # The estimated memory of each stream, in bytes.
         self.memory: Holdings[object] = Holdings()
-        # The bytes of recently opened connections. A user that opens connections fast
-        # is refused earlier by this amount, as its refused connections will take as
-        # much while they linger.
+        # The memory of the connections opened within the last LINGERS_S. It is added to
+        # a user's total, so that a user who opens connections quickly is refused
+        # earlier. The reason is that refused connections also take memory until gRPC
+        # closes them.
         self._young: Holdings[Peer] = Holdings()
-        # 0 until the memory is measured.
+        # The memory limit for all streams. It is 0 (no limit) until ``shed`` has run.
         self._max_bytes = 0
         self._streams: dict[object, tuple[Peer, Callable[[RegistryError], None]]] = {}
         self._counts: Counter[Peer] = Counter()
@@ -60,9 +62,10 @@ class Pool:
     def holding(
         self, stream: object, peer: Peer, end: Callable[[RegistryError], None]
     ) -> Iterator[None]:
-        """Register a stream during the block, so that it can ``claim``.
+        """Register a stream for the duration of the ``with`` block.
 
-        ``end`` ends it.
+        Only a registered stream can be passed to ``claim``. The pool calls ``end`` if
+        it must end the stream.
         """
         self._streams[stream] = peer, end
         self._counts[peer] += 1
@@ -77,7 +80,7 @@ class Pool:
                 self.connections.remove(peer)
 
     def claim(self, stream: object, user: str, more_bytes: int = 0) -> None:
-        """Count a stream and its connection for a user. Raises TooManyWatchers."""
+        """Charge a stream and its connection to a user. Raises TooManyWatchers."""
         peer, limit = self._streams[stream][0], self._max_connections
         if self.connections.user_of(peer) in {"", peer.address} - {user}:
             self._young.put(user, peer, self._connection_bytes)
@@ -86,8 +89,9 @@ class Pool:
             if why := self.connections.refusal(user, limit):
                 raise _refused(f"this replica has {limit} xDS connections", why)
             self.connections.put(user, peer)
-        # Never refuse a stream's first claim: it is under the address, which light
-        # users may share with a leaking client.
+        # Never refuse a stream's first claim for lack of memory. That claim is charged
+        # to the client's address, which well-behaved clients may share with a client
+        # that leaks streams.
         may_refuse = self._max_bytes and self.memory.user_of(stream)
         before = self.memory.held_by(user)
         share_bytes = self._connection_bytes // self._counts[peer]
@@ -100,13 +104,17 @@ class Pool:
     def _refusal(self, user: str) -> str:
         memory, young_bytes = self.memory, self._young.held_by(user)
         own, most = memory.held_by(user), memory.held_by(memory.heaviest())
-        if own <= LIGHT_BYTES < most:  # ``shed`` will make room.
+        # ``shed`` will end the heaviest user's streams instead.
+        if own <= LIGHT_BYTES < most:
             return ""
         used = memory.used + young_bytes
         return refusal(own + young_bytes, most, used, self._max_bytes)
 
     def shed(self, fitting_bytes: int) -> Iterator[None]:
-        """End the heaviest users' streams, in steps, until the others fit."""
+        """End streams until the rest fit into ``fitting_bytes``. Yields after each one.
+
+        The streams of the user with the most memory are ended first.
+        """
         memory = self.memory
         while memory.used > fitting_bytes:
             if memory.held_by(user := memory.heaviest()) <= LIGHT_BYTES:
@@ -116,8 +124,8 @@ class Pool:
             _, end = self._streams[stream]
             end(_refused(_MEMORY_FULL, "this client holds the most of them"))
             yield
-        # Lower the limit only now, or light users would find the reserve used up while
-        # shedding.
+        # Lower the limit only now. During the loop above, the lower limit would also
+        # have refused users that hold little memory.
         self._max_bytes = int(MEMORY_SHARE * fitting_bytes)
 
     def uses(self) -> Iterator[LimitUse]:

@@ -27,8 +27,8 @@ from registry.support.names.addresses import canonical_host
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MAX_REQUEST_BYTES = 4 * 1024 * 1024
 STOP_WITHIN_S = 1.0
-# This includes streams that we have ended: gRPC keeps them until their client has read
-# the end.
+# The limit on concurrent gRPC calls. It includes streams that we have ended, because
+# gRPC keeps those until their client has read the final status.
 MAX_CALLS = 20_000
 OPTIONS = {
     # Otherwise two replicas could share the port, and each would get half the clients.
@@ -37,30 +37,33 @@ OPTIONS = {
     # Otherwise gRPC buffers megabytes for each stream that sends faster than we read.
     "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
-    # A refused client must not keep its connection. gRPC takes up to twice this time.
+    # Close idle connections, so that a refused client cannot keep its connection. gRPC
+    # takes up to twice this time to do so.
     "grpc.max_connection_idle_ms": int(1_000 * LINGERS_S / 2),
-    # Open streams go on, but the next one needs a new connection, which a load balancer
-    # may give to another replica. gRPC varies this time by a tenth.
+    # At this age, a connection accepts no new streams, but open streams continue. The
+    # client's next stream needs a new connection, which a load balancer may send to
+    # another replica. gRPC varies this time by a tenth.
     "grpc.max_connection_age_ms": int(1_000 * MAX_AGE_S * 0.8),
-    # After a restart, all clients connect at once. By default only 1,000 of them may
-    # wait.
+    # After a restart, all clients connect at once. By default, gRPC lets only 1,000
+    # calls wait to be accepted.
     "grpc.server.max_pending_requests": MAX_CALLS,
     "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,
     # By default, waiting calls are cancelled after 30 s, and each retry costs another
     # handshake.
     "grpc.server_max_unrequested_time_in_server": 300,
-    # Finds clients that have vanished.
+    # Keepalive pings detect clients that have vanished.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,
     "grpc.http2.ping_timeout_ms": 20_000,
     "grpc.http2.max_pings_without_data": 0,
-    # By default, a client that pings more often than every five minutes is
-    # disconnected.
+    # Allow frequent pings from clients. By default, a client that pings more often than
+    # every five minutes is disconnected.
     "grpc.keepalive_permit_without_calls": 1,
     "grpc.http2.min_ping_interval_without_data_ms": 500,
 }
 
-# Each service has the methods Stream… and Delta….
+# Envoy's gRPC services: (service, method suffix, resource type). Each service has two
+# methods, such as StreamClusters and DeltaClusters.
 _SERVICES = (
     ("discovery.v3.AggregatedDiscoveryService", "AggregatedResources", None),
     ("cluster.v3.ClusterDiscoveryService", "Clusters", ResourceType.CLUSTER),
@@ -93,7 +96,10 @@ class Server:
         self._changing = asyncio.Lock()
 
     async def listen(self, where: Address, *, max_connections: int) -> int:
-        """Return the port. Raises CannotListen."""
+        """Start the server, and return the port that it listens on.
+
+        Raises CannotListen.
+        """
         port = await self._open(where, max_connections)
         self._open_again = partial(
             self._open, Address(where.host, port), max_connections

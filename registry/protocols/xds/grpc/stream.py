@@ -66,16 +66,17 @@ _KINDS = {kind.value: kind for kind in ResourceType}
 _INDEX = re.compile(r"[0-9]{1,20}")
 _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
-# A larger response counts as the stream's memory until the client has read it.
+# A response above this size counts towards the stream's memory until the client has
+# read it.
 _SMALL_RESPONSE_BYTES = 16 * 1024
-# The most lookups that one request records. The reporter collects the rest within
-# seconds.
+# The most lookups that are recorded immediately for one request. A periodic task
+# records the stream's other lookups within seconds.
 _NOTED_AT_ONCE = 100
 # A stream is authenticated again at this interval, so that its token counts as in use.
 ADMIT_EVERY_S = 600.0
 PARTITIONED = "this replica has lost its leader; ask another one"
 
-# Counts a stream for a user. Raises TooManyWatchers.
+# Charges a stream to a user's share of the limits. Raises TooManyWatchers.
 Claim = Callable[[Any, str], None]
 
 log = structlog.get_logger()
@@ -84,8 +85,8 @@ log = structlog.get_logger()
 @dataclass(frozen=True, slots=True)
 class Bounds:
     streams: int = 10_000
-    # The most names in one request, and of one type in one stream. A wildcard counts as
-    # one.
+    # The most resource names in one request, and the most of one type that a stream may
+    # subscribe to. A wildcard counts as one name.
     names: int = 20_000
     # The most names that all streams track together, including those covered by
     # wildcards.
@@ -93,15 +94,19 @@ class Bounds:
     # The total size of the access log messages that may be processed at one time.
     log_bytes: int = 8 * 1024**2
     first_request_s: float = 10.0
-    # The time that a client has to ACK or NACK a response. Envoy ACKs clusters only
-    # once they are warm.
+    # The time that a client has to ACK or NACK a response. It is long because Envoy
+    # ACKs clusters only after it has finished warming them.
     answer_s: float = 60.0
-    # How long a response waits for a request that the client may never send.
+    # How long we delay a response while waiting for a request that must come first,
+    # such as a reconnected client's request for endpoints. The client may never send
+    # it.
     expected_request_s: float = 5.0
-    # If the leader is silent for so long, clients are sent to the other replicas.
+    # If this replica has not heard from a leader for this long, it sends its clients to
+    # other replicas.
     silence_s: float = 15.0
-    # After that, the port alternates between closed and open for these times. gRPC
-    # clients retry within 1.2 s.
+    # While it sends clients away, the replica alternately closes its port for
+    # `closed_s` and opens it for `open_s`. gRPC clients retry within 1.2 s, so they
+    # find the port closed and move on.
     closed_s: float = 3.0
     open_s: float = 12.0
     # How often timeouts and tokens are checked.
@@ -177,7 +182,7 @@ class Shared:
 class Access:
     """The identity of one stream's client, and the services that it may use.
 
-    Each refusal is a line of the audit log.
+    Each refusal is written to the audit log.
     """
 
     def __init__(self, context: Context, call: Call, authorization: str) -> None:
@@ -193,12 +198,13 @@ class Access:
 
     @classmethod
     async def admitted(cls, shared: Shared, call: Call, node: Any) -> Access:
-        """Admit a stream by its first message. Raises RegistryError."""
+        """Authenticate a stream, using its first message. Raises RegistryError."""
         token = node.metadata.fields.get("token")
         authorization = call.authorization or (token and token.string_value) or ""
         access = cls(shared.context, call, authorization)
         admission, admit = shared.context.admission, shared.context.gate.admit
-        with suppress(Unauthenticated, KeysMissing):  # ``admit`` records the refusal.
+        # `access.admit` below raises and logs the error.
+        with suppress(Unauthenticated, KeysMissing):
             await admission.admit(admit, call.caller, authorization, is_read=True)
         access.admit()
         access.count(shared.context.clock.now_s())
@@ -206,7 +212,7 @@ class Access:
 
     @property
     def is_outdated(self) -> bool:
-        """True if the client must be admitted again."""
+        """True if the client must be authenticated again."""
         gate = self._gate
         return gate.tokens is not self._tokens or gate.wall_s() >= self._until_s
 
@@ -276,7 +282,8 @@ def _is_set(node: Any, key: str) -> bool:
 class Stream:
     """One discovery stream.
 
-    ``run`` does all the waiting; other methods only wake it.
+    All reading and writing happens in ``run``. The other public methods only record
+    what has changed, and wake ``run``.
     """
 
     def __init__(self, shared: Shared, call: Call, wire: Wire, claim: Claim) -> None:
@@ -290,34 +297,36 @@ class Stream:
         )
         self._wake = asyncio.Event()
         self._began_s = shared.context.clock.now_s()
-        # Set from the first request.
+        # The following fields are set from the stream's first request.
         self._access: Access | None = None
         self._client = Client.ENVOY
         self._caller = ANY_CALLER
         self._only: frozenset[str] = frozenset()
         self._node_id = ""
         self._said: str | None = None
-        # When the unanswered responses were sent, and their versions.
+        # By resource type: when the response that awaits an ACK was sent, and the
+        # version that was sent last.
         self._sent_s: dict[ResourceType, float] = {}
         self._versions: dict[ResourceType, str] = {}
-        # The service of each resource whose name differs from its service's name.
+        # By resource type: maps a resource's name to its service, if the two differ.
         self._services: dict[ResourceType, dict[str, str]] = {
             kind: {} for kind in ResourceType
         }
         self._names = 0
-        # The endpoints that the client may have, from this stream or an earlier one.
+        # The clusters for which the client may already have endpoints, from this stream
+        # or an earlier one.
         self._kept: set[str] = set()
-        # The routes that the client has from an earlier stream, each with its catalog
-        # index.
+        # Maps each route configuration that the client has from an earlier stream to
+        # the catalog index at which it was sent.
         self._earlier_routes: dict[str, int] = {}
-        # Each renewal of the ejection lease needs a request first, such as the ACK of
-        # the previous renewal.
+        # We renew the layer in ``ejection_lease`` only after the client has sent a
+        # request for it. The ACK of the previous renewal counts as such a request.
         self._wants_lease, self._lease_due_s = False, -inf
 
     def touch(self, services: AbstractSet[str]) -> None:
         """Mark services as possibly changed.
 
-        ``EVERY`` means that the list of them has.
+        If ``services`` contains ``EVERY``, the set of all services may have changed.
         """
         for kind, subscription in self._conversation.subscriptions.items():
             others = self._services[kind].items()
@@ -337,7 +346,10 @@ class Stream:
         self._wake.set()
 
     def lookups(self) -> Iterator[Seen]:
-        """Yield what the client watches. The consumer may pause in between."""
+        """Yield a lookup record for each service that the client watches.
+
+        The consumer may pause between items.
+        """
         access, said = self._access, self._said
         if access is None or said is None:
             return
@@ -346,7 +358,10 @@ class Stream:
                 yield (name, WATCH, said, access.token_name), self._call.caller.address
 
     def filler(self) -> Filler:
-        """Return one service that the client watches, or else the client's address."""
+        """Return what `GET /limits` shows for this stream.
+
+        That is one service that the client watches, or else the client's address.
+        """
         name = next(self._called(), EVERYTHING)
         address = self._call.caller.address
         return ("address", address) if name == EVERYTHING else ("services", name)
@@ -355,13 +370,12 @@ class Stream:
         subscriptions = dict(self._conversation.subscriptions)
         clusters = subscriptions.get(ResourceType.CLUSTER)
         if clusters is None and self._conversation.is_returning:
-            return  # A reconnected client may still send its wildcard.
+            return  # A reconnected client may yet subscribe to all clusters.
         if clusters is not None and clusters.is_wildcard:
-            if not self._only:  # Otherwise its routes name what it calls.
+            if not self._only:  # A gateway's routes show which services it calls.
                 yield EVERYTHING
-            subscriptions.pop(
-                ResourceType.ENDPOINTS, None
-            )  # It asks for the endpoints of every cluster.
+            # Such a client asks for the endpoints of every cluster, called or not.
+            subscriptions.pop(ResourceType.ENDPOINTS, None)
         for kind, subscription in subscriptions.items():
             yield from self._shared.cache.called(kind, list(subscription.names))
 
@@ -410,7 +424,7 @@ class Stream:
         finally:
             self._shared.names.remove(self)
             if not reading.cancel() and not reading.cancelled():
-                reading.exception()  # Otherwise asyncio would log it.
+                reading.exception()  # Retrieve the exception, or asyncio would log it.
 
     def _read(self) -> asyncio.Task[object]:
         reading = asyncio.create_task(self._wire.read())
@@ -438,8 +452,9 @@ class Stream:
         if kind is None:
             return
         is_first = kind not in self._conversation.subscriptions
-        # A stale replica refuses a client that has state, as that state may be newer. A
-        # client without state gets the last known state.
+        # If this replica may be behind, refuse a client that already has resources,
+        # because those may be newer than ours. A client that has none gets our last
+        # known state.
         if is_first and has_state and answer_age_ms(self._shared.context.view()):
             raise NotCaughtUp(PARTITIONED)
         subscription = self._conversation.of(kind)
@@ -496,9 +511,9 @@ class Stream:
             request.initial_resource_versions,
         )
         self._bound(max(map(len, lists)))
-        # Ignore the client's versions of endpoints. Envoy needs even unchanged
-        # endpoints for a cluster that has changed, and that change may have been the
-        # last response of its earlier stream.
+        # Ignore the client's versions of endpoints, and always resend them. After a
+        # cluster has changed, Envoy needs its endpoints again even if they are the
+        # same, and that change may have been the last response of its earlier stream.
         subscription.change_names(
             add, drop, {} if kind is ResourceType.ENDPOINTS else versions
         )
@@ -509,7 +524,10 @@ class Stream:
             raise TooManyWatchers(f"a stream may name {limit} resources of a type")
 
     async def _greet(self, node: Any) -> None:
-        """Identify the client from its first request. Later ones need not name it."""
+        """Identify the client from the ``node`` in its first request.
+
+        Later requests may omit ``node``.
+        """
         self._access = await Access.admitted(self._shared, self._call, node)
         self._claim(self, self._access.user)
         self._client = Client.of(node.user_agent_name)
@@ -538,8 +556,8 @@ class Stream:
             raise BadRequest("each request of ADS needs a type_url")
         if type_url in _KINDS:
             return _KINDS[type_url]
-        # Send no response: an empty one would be wrong, and an error would also end the
-        # other types on this stream.
+        # Send no response for an unknown type. An empty response would claim that no
+        # such resources exist, and an error would end the whole stream.
         shown = type_url[:_SHOWN_CHARS]
         if shown not in seen and len(seen) < _MAX_UNKNOWN_TYPES:
             seen.add(shown)
@@ -578,8 +596,9 @@ class Stream:
             kind, response = found
             version = str(shared.context.catalog.index)
             if kind is ResourceType.ROUTE and self._transitions:
-                # Keep the old version during a transition. It tells the next replica
-                # which routes the client uses.
+                # During a transition to new routes, keep sending the old version. If
+                # the client reconnects to another replica, that version says which
+                # routes it still uses.
                 version = self._versions.get(kind, version)
             self._versions[kind] = version
             self._sent_s[kind] = shared.context.clock.now_s()
@@ -626,9 +645,10 @@ class Stream:
                     self._kept.add(name)
             elif kind is not ResourceType.ENDPOINTS:
                 subscription.learn(name, None)
-            # No host is resolved yet. A client that has endpoints keeps them. Any other
-            # client gets an empty list, or it would wait: Envoy for 15 s, during which
-            # it starts no listener.
+            # None of the cluster's host names is resolved yet. If the client already
+            # has endpoints, send nothing, so that it keeps them. Otherwise send an
+            # empty list, because Envoy would wait 15 s for endpoints, and start no
+            # listener meanwhile.
             elif is_cluster_name(name) and name not in self._kept:
                 empty = await shared.encoder.encode(kind, without_endpoints(name))
                 subscription.learn(name, empty)

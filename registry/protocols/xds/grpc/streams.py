@@ -20,29 +20,31 @@ from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 from registry.routing.callers.lookups import Seen
 from registry.wire.limits import LimitUse
 
-# The pause between two passes over all streams. Changes during it are batched.
+# After notifying all streams of changes, pause this long. Changes that arrive meanwhile
+# are batched.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
 _OLD = "a replica is back, so streams end to spread the clients; connect again"
 
 
 class Served(Protocol):
-    """A stream. Both methods end it by raising a RegistryError."""
+    """The interface of a stream. Either method may raise RegistryError to end it."""
 
     async def run(self) -> None: ...
     def check(self, now_s: float) -> None: ...
 
 
 class OpenStreams[S: Served](ABC):
-    """The streams of one kind."""
+    """All open streams of one kind: discovery streams or access log streams."""
 
     def __init__(self, shared: Shared, max_streams: int) -> None:
         self._max_streams = max_streams
         self._shared = shared
         self._open: dict[S, asyncio.Task[None]] = {}
-        # A stream counts towards its address until its first message shows a token.
+        # A stream is charged to its client's address until its first message presents a
+        # token.
         self._held: Holdings[S] = Holdings()
-        # Why a stream was ended from outside.
+        # For each stream that ``_end`` has cancelled: the error to send to its client.
         self._reasons: dict[S, RegistryError] = {}
         self._is_stopping = False
         self.cut_off = 0
@@ -119,7 +121,7 @@ class OpenStreams[S: Served](ABC):
 
 
 class Streams(OpenStreams[Stream]):
-    """The streams of discovery."""
+    """All open discovery streams."""
 
     def __init__(self, shared: Shared) -> None:
         super().__init__(shared, shared.bounds.streams)

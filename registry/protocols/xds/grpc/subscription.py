@@ -1,16 +1,17 @@
 """One stream's subscription to one type of resources, and what was sent. No I/O.
 
 The rules are those of Envoy's "xDS REST and gRPC protocol", for both state-of-the-world
-and delta xDS.
+and delta xDS. The methods are called in this cycle:
 
     a request, or ``touch`` -> ``take_stale`` -> ``learn`` -> ``respond`` -> ACK or NACK
 
 1. At most one response awaits its ACK or NACK. Resources that change meanwhile are sent
-   afterwards, in their latest state. So nothing is queued for a slow client.
-2. A rejected resource counts as sent, or it would be sent again and again. A client may
-   drop the whole response, so all of it is repeated when one of its resources changes.
-3. A request with an old nonce is not an ACK or NACK, but its names count: a client
-   forgets a resource as soon as it unsubscribes.
+   afterwards, in their latest state. Nothing is queued for a slow client.
+2. A rejected resource counts as sent, or it would be sent again and again. A client
+   that rejects a response may discard all its resources, so we resend all of them when
+   one of them changes.
+3. A request with an old nonce is not an ACK or NACK. We still apply its list of
+   resource names, because a client forgets a resource as soon as it unsubscribes.
 """
 
 from collections.abc import Iterable, Mapping
@@ -32,26 +33,34 @@ class Versioned(Protocol):
 @dataclass(frozen=True, slots=True)
 class Response[R: Versioned]:
     nonce: str
-    # By name.
+    # The resources to send, by name.
     resources: Mapping[str, R]
     # The names of the removed resources. Only delta responses include them.
     removed: list[str]
-    # The resources that are updates, as opposed to those that only complete the full
-    # state.
+    # The names of the resources that have changed. A state-of-the-world response may
+    # also contain unchanged resources.
     changed: list[str]
 
 
 class Subscription[R: Versioned]:
-    """Before ``respond``, pass all stale names to ``learn``, or they count as gone."""
+    """The state of one subscription.
+
+    Before calling ``respond``, pass every name from ``take_stale`` to ``learn``. A name
+    that is left out counts as a resource that no longer exists.
+    """
 
     def __init__(self, *, is_delta: bool, is_root: bool) -> None:
-        """Root types (listeners, clusters) have wildcards and send full state."""
+        """Set ``is_root`` for listeners and clusters.
+
+        These two types support wildcards, and their state-of-the-world responses always
+        contain all subscribed resources.
+        """
         self._is_delta = is_delta
         self._is_root = is_root
         self.names: set[str] = set()
         self.is_wildcard = False
-        # True if the wildcard's names are stale. The caller must reset this, and call
-        # ``set_listed``.
+        # True if the set of names that the wildcard covers may have changed. The caller
+        # must then reset this flag, and call ``set_listed``.
         self.needs_listing = False
         # The names that the wildcard covers: those that exist, plus those from
         # ``keep``.
@@ -74,8 +83,8 @@ class Subscription[R: Versioned]:
         self._claimed: dict[str, str] = {}
         self._last_changed: set[str] = set()
         self._rejected: set[str] = set()
-        # The version that the client keeps until it accepts the update. None if it had
-        # none.
+        # For each update that the client has not accepted yet: the previous version,
+        # which the client still uses. None if the client had no version.
         self._replaced: dict[str, R | None] = {}
 
     def __len__(self) -> int:
@@ -112,9 +121,10 @@ class Subscription[R: Versioned]:
     def change_names(
         self, add: Iterable[str], drop: Iterable[str], versions: Mapping[str, str]
     ) -> None:
-        """Apply the names of a delta request.
+        """Apply the subscriptions and unsubscriptions of a delta request.
 
-        ``versions`` count only in the first one.
+        ``versions`` lists what the client already has. It is used only in the first
+        request.
         """
         added, dropped = set(add), set(drop)
         is_new, self._is_new = self._is_new, False
@@ -122,9 +132,9 @@ class Subscription[R: Versioned]:
         is_wildcard |= self.is_wildcard and WILDCARD not in dropped
         dropped &= self.names
         self._unsubscribe(dropped, is_wildcard)
-        # Send dropped and added names again. The client cannot know whether the
-        # wildcard covers a name that it drops, and it may have forgotten a name that it
-        # asks for again.
+        # Resend the resources for both dropped and added names. The client cannot know
+        # whether the wildcard still covers a name that it drops. And it may have
+        # forgotten a resource that it subscribes to again.
         if self.is_wildcard:
             self._owe(dropped)
         self._subscribe(added - {WILDCARD})
@@ -146,8 +156,9 @@ class Subscription[R: Versioned]:
         if self.is_wildcard:
             if not was_wildcard:
                 self.needs_listing = self._owes_response = True
-                # The client will accept the response in flight, even if those resources
-                # are gone by now.
+                # Resend the names of the response in flight. The client will accept
+                # that response, and must learn if any of its resources have been
+                # removed since.
                 self._owe(self._last_changed)
             self._stale |= names  # They are removed unless the wildcard covers them.
             return
@@ -167,13 +178,16 @@ class Subscription[R: Versioned]:
     # Updates from the catalog.
 
     def wants(self, name: str) -> bool:
-        """True if the client subscribes to a name. If not, pass None to ``learn``."""
+        """True if the client subscribes to a name.
+
+        For any other name, the caller passes None to ``learn``.
+        """
         return name in self.names or name in self._listed
 
     def set_listed(self, names: AbstractSet[str]) -> None:
         """Set the existing names that the wildcard covers."""
         self._existing = names
-        # Normally nothing is added, and all streams share one set.
+        # Normally `_kept` adds no names, so all streams can share one set object.
         if added := [some for some in self._kept if not some <= names]:
             names = frozenset(names).union(*added)
         if names is not self._listed:

@@ -1,10 +1,13 @@
 """Moves a gRPC client from its old routes to new ones in steps, so that no call fails.
 
-gRPC asks only for the clusters of its routes. Go's library uses new routes a moment
-before its balancer has their clusters: "unknown cluster selected for RPC". So the
-client first gets its old routes, plus unreachable routes to the new clusters. The new
-routes follow once it has acknowledged the endpoints of those clusters, or after
-``timeout_s``.
+gRPC asks only for the clusters that its routes name. Go's gRPC library starts to use
+new routes a moment before its balancer has their clusters, and calls then fail with
+"unknown cluster selected for RPC".
+
+To avoid that, the client first gets its old routes plus extra routes to the new
+clusters. No call can match the extra routes, but they make the client load the
+clusters. The new routes follow once the client has acknowledged the endpoints of those
+clusters, or after ``timeout_s``.
 """
 
 from registry.protocols.xds.grpc.conversation import Conversation
@@ -14,12 +17,16 @@ from registry.protocols.xds.routes import clusters_in, with_unreachable
 
 
 class Transitions:
-    """While a transition is pending, call ``touch`` per request and periodically."""
+    """The route transitions in progress on one stream.
+
+    While one is pending, call ``touch`` after each request, and periodically.
+    """
 
     def __init__(self, conversation: Conversation[Encoded], timeout_s: float) -> None:
         self._subscriptions = conversation.subscriptions
         self._timeout_s = timeout_s
-        # By name, when pending routes are sent even if the client is not ready.
+        # Maps each pending route configuration to the time at which it is sent even if
+        # the client is not ready.
         self._due_s: dict[str, float] = {}
 
     def __len__(self) -> int:
@@ -38,7 +45,7 @@ class Transitions:
     def step(
         self, present: Resource | None, wanted: Resource, now_s: float
     ) -> Resource:
-        """Return the routes that the client should have now, after ``present``."""
+        """Return the routes to send next, on the way from ``present`` to ``wanted``."""
         step = wanted
         if (
             present is not None
