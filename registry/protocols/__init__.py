@@ -28,7 +28,10 @@ PROTOCOLS: tuple[Callable[[Context], Frontend], ...] = (
 
 
 def known_ids(registration: Registration) -> tuple[str, ...]:
-    """Return a registration's ids other than ``service_id``, the client's id first."""
+    """Return the other ids that clients may use for a registration.
+
+    ``service_id`` is left out. The id that the registering client sent comes first.
+    """
     if not registration.annotations:
         return ()
     original = stored.original_of(registration)
@@ -41,7 +44,7 @@ def known_ids(registration: Registration) -> tuple[str, ...]:
 
 
 def machine_of(registration: Registration) -> tuple[str, ...]:
-    """Return the field ``machine`` for a registration that was stored without it."""
+    """Derive the field ``machine`` for a registration stored without that field."""
     if original := stored.original_of(registration):
         return stored.machine_of(registration.host, original)
     return annotations.machine_of(registration)

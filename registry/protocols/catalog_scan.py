@@ -5,12 +5,16 @@ from collections.abc import Callable, Sequence
 
 from registry.limits.budgets.pacer import SLICE, Lane
 
-# This many items are visited immediately, so a small catalog is scanned in one step.
+# ``begin`` visits this many items itself, so that a small catalog is scanned in one
+# step. The background task visits the rest.
 FIRST_ITEMS = 500
 
 
 class CatalogScan[T]:
-    """Calls ``visit`` for each item. The item may have left the catalog by then."""
+    """Calls ``visit`` for each item, a few items at a time.
+
+    An item may have been removed from the catalog by the time it is visited.
+    """
 
     def __init__(self, visit: Callable[[T], None], lane: Lane) -> None:
         self._visit = visit
@@ -23,7 +27,10 @@ class CatalogScan[T]:
         return not self._left
 
     def begin(self, items: Sequence[T]) -> None:
-        """Start a scan, replacing any scan in progress. The last item comes first."""
+        """Start a scan, replacing any scan in progress.
+
+        Items are visited in slices, starting at the end of the list.
+        """
         self._left = list(items)
         self._step(FIRST_ITEMS)
         self._begun.set()

@@ -35,7 +35,7 @@ from registry.routing.policies.policies import Policies
 from registry.routing.traffic.meter import TrafficMeter
 from registry.telemetry.activity import Activity
 
-# How many clients' traffic-counting functions are cached.
+# The size of the cache in ``traffic_of``, which holds one function for each client.
 MAX_CLIENTS = 4_096
 
 
@@ -57,14 +57,15 @@ class Context(ServerContext):
     why: Why
     activity: Activity
     vitals: Callable[[], Vitals]
-    # Returns the codes of problems outside of the cluster, for ``degraded``.
+    # Returns the codes of this replica's problems that are unrelated to the cluster's
+    # state. They are reported as ``degraded``.
     problems: Callable[[], tuple[str, ...]]
     # For protocols that open their own port. The HTTP port already has TLS.
     certificates: Certificates | None
 
     @cached_property
     def traffic_of(self) -> Callable[[Client], AddTraffic]:
-        """Gives the function that counts a client's reported calls as its traffic."""
+        """Maps a client to a function that adds its reported calls to the metrics."""
         return lru_cache(MAX_CLIENTS)(partial(_traffic_of, self))
 
     @cached_property
@@ -117,7 +118,8 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
     said, token, address = client
 
     def add(service: str, *, calls: int, errors: int, **more: Any) -> None:
-        # Record a lookup too: a client that picks from its own list sends only reports.
+        # Also record a lookup. A client that picks instances from its own list sends
+        # only reports, and would otherwise not be known as a caller.
         context.lookups.note_found((service, PICK, said, token), address)
         if errors + more.get("given_up", 0) < calls:
             context.reports.note_success(service, client)
@@ -130,7 +132,7 @@ class MemoryPool(Protocol):
     """The connections on a protocol's own port, and the memory that they use."""
 
     connections: Holdings[Any]
-    # In estimated bytes.
+    # The estimated memory use, in bytes.
     memory: Holdings[Any]
 
     def shed(self, fitting_bytes: int) -> Iterator[None]:

@@ -1,10 +1,13 @@
 """Restores the secrets of a check that a client writes back with `(hidden)` in it.
 
-1. The check gets the stored secrets back if it sends the same request to the same host
-   and port. So a writer cannot redirect a secret that it may not read to another
-   target.
+Responses show `(hidden)` in place of a check's secrets. If a client registers such a
+check again, one of two things happens:
+
+1. If the check still sends the same request to the same host and port, it gets the
+   stored secrets back. This condition prevents a client from redirecting a secret that
+   it may not read to another target.
 2. Otherwise the check becomes a TCP check of its port. Refusing the write would keep a
-   live instance unlisted, and dropping the check could keep a dead one listed.
+   live instance unlisted, and dropping the check could keep a dead instance listed.
 
 This happens before the command is written to the log, so older replicas need no support
 for it.
@@ -38,8 +41,8 @@ from registry.support.wording.redaction import (
 )
 from registry.wire.fields import invalid
 
-# A request is compared with at most this many of the newest registrations at its
-# address.
+# When searching for stored secrets, look at no more than this many of the newest
+# registrations at the request's address.
 MAX_AT_ADDRESS = 8
 _NOT_STORED = (
     f"has {HIDDEN} in place of a secret, and none is stored for this target, so only"
@@ -58,9 +61,9 @@ def is_written_back(sent: InstanceDescription) -> bool:
 def formers_of(
     sent: RegistrationRequest, catalog: Catalog, covers: Callable[[str], bool]
 ) -> list[Registration]:
-    """Return the registrations that a client may have read, the likeliest first.
+    """Return the stored registrations that ``sent`` may be based on, likeliest first.
 
-    ``covers`` tells if the client may register a service.
+    ``covers`` returns whether the client may register a service.
     """
     service_id = sent.service_id or ""
     found = [catalog.copies.get(service_id) if sent.copy else None]
@@ -113,7 +116,10 @@ def restored(
 
 
 def may_hold_secret(check: NamedCheck) -> bool:
-    """True if a check has a part that responses omit. A login counts as a header."""
+    """True if a check has headers, a body or a query, which responses leave out.
+
+    Credentials in the URL are stored as a header, so they count too.
+    """
     has_header = any(name != PROBE_HEADER for name, _ in check.headers)
     return has_header or bool(check.body) or "?" in check.path
 
@@ -123,8 +129,9 @@ def without_moved_secrets(
 ) -> RegistrationRequest:
     """Prevent the secrets of stored checks from being sent to a new host.
 
-    This applies only to checks that the client did not send again. Such a check is the
-    stored object itself, while a check that was sent again is merely equal to it.
+    This applies only to checks that are carried over from ``before``, and that the
+    client did not send again. We recognize them by object identity, because a check
+    that was sent again is equal to the stored check, but is a different object.
     """
     if canonical_host(request.host) == canonical_host(before.host):
         return request
@@ -143,14 +150,18 @@ def without_moved_secrets(
 def _names_secret(check: NamedCheck) -> bool:
     """True if a check has a body, or a header or URL part that looks secret.
 
-    A check with only `?full=1` or `Accept` must stay an HTTP check, to detect errors.
+    A harmless query or header, such as `?full=1` or `Accept`, does not count. Such a
+    check must stay an HTTP check, because a TCP check would miss HTTP errors.
     """
     has_header = any(is_secret_header(name) for name, _ in check.headers)
     return has_header or bool(check.body) or redact_url(check.path) != check.path
 
 
 def _unnamed_probes(one: InstanceDescription, first: str = "") -> list[tuple[int, str]]:
-    """Return the port and path of each unnamed probe, the field ``first`` first."""
+    """Return the port and path of the probes in ``check`` and ``health_endpoint``.
+
+    ``first`` names the field whose probes come first.
+    """
     endpoint = (one.port, one.health_endpoint)
     if (check := one.check) is None:
         return [endpoint]
@@ -172,7 +183,8 @@ def _usable_named(
         stored = _counterpart(check, former)
         if stored is None or restored_url(check.path, stored.path) != stored.path:
             continue
-        # Some responses omit the headers and the body, so absent ones count as hidden.
+        # Some responses omit the headers and the body, so treat absent headers or an
+        # absent body like `(hidden)`.
         body = stored.body if check.body in ("", HIDDEN) else check.body
         headers = _headers(check, stored)
         whole = replace(check, path=stored.path, headers=headers, body=body)
@@ -206,7 +218,7 @@ def _headers(check: NamedCheck, stored: NamedCheck) -> tuple[tuple[str, str], ..
 
 
 def _target(check: NamedCheck, owner: InstanceDescription) -> object:
-    """Return what decides, beside the URL, which program gets a probe's request."""
+    """Return the settings, other than the URL, that decide where a probe goes."""
     return (
         (check.kind, check.method or "GET"),
         (canonical_host(check.host or owner.host), check.port or owner.port),

@@ -1,15 +1,17 @@
 """Resolves registered hosts to IP addresses, for protocols that cannot return names.
 
-``of`` never waits. A name is looked up when an instance with that host is registered or
-changes, and then periodically, to follow changes of its address. ``Resolver`` gives
-each lookup its deadline, and caches the result for its TTL, but at least 5 s.
+``HostAddresses.of`` returns the cached addresses, and never waits. A name is looked up
+when an instance with that host is registered or changes, and then periodically, in case
+its address changes. ``Resolver`` applies a deadline to each lookup, and caches the
+result for its TTL, but for at least 5 s.
 
-All protocols of a replica share one object. It is idle until one of them calls ``use``:
-no name server is asked unless a protocol needs addresses.
+All protocols of a replica share one ``HostAddresses``. It is idle until a protocol
+calls ``use``, so no name server is queried unless a protocol needs addresses.
 
 If this replica serves DNS, names in its zone are resolved by ``own_zone`` instead of a
-name server. As the host of a remote instance, such a name refers to a node or a service
-in that instance's datacenter. So callers first translate the host with ``name_of``.
+name server. If the host of another datacenter's instance is such a name, it refers to a
+node or a service in that datacenter. Callers must therefore translate a host with
+``name_of`` before they call ``of``.
 
 There is one entry for each host name in the catalog, so the catalog's limits bound the
 number of entries.
@@ -35,11 +37,13 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import remote_name
 
-# The pause between two rounds of lookups.
+# All host names are looked up again periodically. This is the pause between two such
+# passes.
 REFRESH_S = 1.0
 MAX_REFRESHED_PER_S = 200
-# The limit on concurrent lookups of new names. The periodic rounds have a separate
-# limit of the same size, so names whose server is dead do not delay new names.
+# The limit on concurrent lookups of new names. The periodic refresh has a separate
+# limit of the same size, so that names whose name server is down do not delay new
+# names.
 MAX_AT_ONCE = 32
 # How long readers may wait for the first lookup of a name.
 FIRST_LOOKUP_S = 2.0
@@ -65,7 +69,10 @@ class OwnZone(Protocol):
     def has(self, host: str) -> bool: ...
 
     def look_up(self, host: str) -> None:
-        """Call ``HostAddresses.resolved`` soon, and whenever the result may differ."""
+        """Schedule a lookup, whose result goes to ``HostAddresses.resolved``.
+
+        ``resolved`` is called again whenever the result may have changed.
+        """
 
     def forget(self, host: str) -> None: ...
 
@@ -74,7 +81,11 @@ class OwnZone(Protocol):
 
 
 def system_resolver() -> NameResolver:
-    """Return a resolver that allows all networks, as nothing connects to the result."""
+    """Return a resolver that may return addresses in any network.
+
+    No network needs to be denied, because the registry never connects to these
+    addresses.
+    """
     return Resolver(NetworkRules(allow=(), deny=()))
 
 
@@ -95,14 +106,14 @@ def packed_address(host: str) -> bytes | None:
 @dataclass(slots=True)
 class _Host:
     instances: set[Key] = field(default_factory=set)
-    # How many descriptions of nodes have this host as their address.
+    # How many times this host is used as the address of a Consul node.
     nodes: int = 0
     is_in_own_zone: bool = False
     addresses: Addresses | None = None
     # Why the last lookup failed, or empty if it succeeded.
     failure: str = ""
     # Until when, in event loop time, readers wait for the first lookup. The first
-    # waiting reader sets it.
+    # reader that has to wait sets this field.
     awaited_until_s: float | None = None
 
     @property
@@ -111,7 +122,7 @@ class _Host:
 
 
 class HostAddresses(Listener):
-    """Follows the host names in the catalog, and looks them up while ``run`` runs."""
+    """Tracks the host names in the catalog. The task ``run`` resolves them."""
 
     def __init__(
         self,
@@ -125,9 +136,10 @@ class HostAddresses(Listener):
         self._make_resolver = make_resolver
         self._refresh_s = refresh_s
         self._hosts: dict[str, _Host] = {}
-        # For each instance address whose ``name_of`` differs from its host: that name.
+        # Maps an instance's key to the name to resolve, if ``name_of`` returns
+        # something other than the instance's host.
         self._renamed: dict[Key, str] = {}
-        # Names to look up before their next round.
+        # Names to look up now, without waiting for the periodic refresh.
         self._urgent: OrderedDict[str, None] = OrderedDict()
         self._has_urgent = asyncio.Event()
         self._lane = pacer.lane("host addresses")
@@ -136,7 +148,7 @@ class HostAddresses(Listener):
         # Each callback is called with the instances whose host's addresses have
         # changed.
         self.on_change: list[Callable[[list[Key]], None]] = []
-        # It must be set before the first host is followed.
+        # The DNS server sets this field. It must do so before calling ``use``.
         self.own_zone: OwnZone | None = None
         # Rises whenever ``of`` may answer differently for a registered host.
         self.version = 0
@@ -147,7 +159,7 @@ class HostAddresses(Listener):
         return len(self._hosts)
 
     def use(self) -> None:
-        """Follow the catalog's hosts from now on."""
+        """Start tracking and resolving the catalog's hosts."""
         if not self._is_used.is_set():
             self._is_used.set()
             self.restored()
@@ -185,8 +197,8 @@ class HostAddresses(Listener):
     async def first_lookups(self, hosts: Sequence[str]) -> None:
         """Wait until each of these names has been looked up once, with any result.
 
-        These names are looked up before all others. A name that takes longer than
-        ``FIRST_LOOKUP_S`` delays no later reader.
+        These names are looked up before all others. The wait ends after
+        ``FIRST_LOOKUP_S``, and later calls do not wait for the same name again.
         """
         now_s = asyncio.get_running_loop().time
         deadline_s = now_s() + FIRST_LOOKUP_S
@@ -212,11 +224,15 @@ class HostAddresses(Listener):
                 self._follow(key)
 
     def restored(self) -> None:
-        """Follow a new catalog. Hosts that are still there keep their addresses."""
+        """Rescan a restored catalog.
+
+        Hosts that are still in it keep their addresses.
+        """
         if not self._is_used.is_set():
             return
         former = [key for host in self._hosts.values() for key in host.instances]
-        # The scan works from the end of the list.
+        # The scan starts at the end of the list, so it adds the new keys before it
+        # removes the old keys.
         own = self._catalog.instances.own_keys()
         self._scan.begin(former + own + self._catalog.remote_keys())
 
@@ -233,7 +249,10 @@ class HostAddresses(Listener):
             await resolver.close()
 
     def count_node(self, name: str, change: int) -> None:
-        """Add (1) or remove (-1) a node's use of a host, which needs no instances."""
+        """Record that a node starts (1) or stops (-1) using a host as its address.
+
+        The host is then resolved even if no instance uses it.
+        """
         if packed_address(name) is None:
             host = self._look_up_soon(name) if change > 0 else self._hosts[name]
             host.nodes += change
@@ -247,7 +266,8 @@ class HostAddresses(Listener):
             name = self.name_of(key[1], instance.registration.datacenter)
             if name != key[1]:
                 self._renamed[key] = name
-            # A container that registers again often has a new address.
+            # Look the name up even if it is known: a container that registers again
+            # often has a new address.
             self._look_up_soon(name).instances.add(key)
         if former != name and (host := self._hosts.get(former)) is not None:
             host.instances.discard(key)
@@ -306,7 +326,7 @@ class HostAddresses(Listener):
         failure = ""
         try:
             found = map(packed_address, await resolver.addresses(name))
-            # Sorted, as name servers rotate them.
+            # Sort the addresses, because name servers rotate their order.
             addresses = tuple(sorted({address for address in found if address}))
         except NotReached as error:
             failure = error.cause

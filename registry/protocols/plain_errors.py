@@ -5,7 +5,7 @@ from aiohttp import web
 from registry.errors import MethodNotAllowed, RegistryError
 from registry.support.wording.visible import visible
 
-# Our stable code of an error, which the plain text lacks.
+# The response header with our stable error code, which the plain text does not include.
 CODE_HEADER = "X-Registry-Code"
 MAX_SHOWN_CHARS = 100
 

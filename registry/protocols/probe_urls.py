@@ -39,7 +39,8 @@ def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedC
     if url.scheme not in _DEFAULT_PORTS:
         raise invalid(field, rule)
     path = f"{url.path or '/'}{url.query and '?'}{url.query}"
-    # Like Go, send no port in Host if the URL has none.
+    # Leave out a default port that the URL did not spell out, so that the probe's Host
+    # header has no port either, as with Go's HTTP client.
     authority = host_port(*target).removesuffix("" if url.port else f":{target.port}")
     written = f"{url.scheme}://{authority}{quote(path, safe=punctuation)}"
     if len(written) > limits.MAX_HEALTH_ENDPOINT_LENGTH:
@@ -92,7 +93,11 @@ def aimed(check: NamedCheck, target: Address, own: Address) -> NamedCheck:
 
 
 def _means_own_host(host: str, own: str) -> bool:
-    """A client's localhost is the machine of its service, not that of the registry."""
+    """True if the host in a check's URL means the service's own host, ``own``.
+
+    ``localhost`` counts, because to a client it means the service's machine, not the
+    registry's.
+    """
     if host == own or canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
         return True
     is_same = canonical_host(host) == canonical_host(own)
@@ -102,7 +107,7 @@ def _means_own_host(host: str, own: str) -> bool:
 def _with_login(
     headers: tuple[tuple[str, str], ...], url: SplitResult
 ) -> tuple[tuple[str, str], ...]:
-    """Move a password from the URL, which readers see, into a header."""
+    """Move the credentials in a URL into a header, because readers can see the URL."""
     if "@" not in url.netloc or any(n.lower() == "authorization" for n, _ in headers):
         return headers
     login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))

@@ -1,7 +1,8 @@
 """Derives an instance's scheme and HTTP version, for all protocols. No I/O.
 
-Callers see neither annotations nor the targets of named checks, so replicas derive
-these values and send the result. Nothing is stored.
+Both values depend on annotations and on the targets of named checks, which callers
+cannot see. The replica therefore derives the values for each response. They are not
+stored.
 """
 
 from collections.abc import Iterator
@@ -18,7 +19,8 @@ from registry.support.names.addresses import (
     scheme_at,
 )
 
-# As a tag, or as the value of ``protocol`` in the metadata.
+# An instance speaks HTTP/2 if it has one of these words as a tag, or as the value of
+# ``protocol`` in its metadata.
 _HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
 _decode_eureka = msgspec.json.Decoder(Original).decode
 
@@ -29,13 +31,16 @@ def scheme_of(one: Registration) -> str:
     if one.annotations and _is_eurekas_secure_port(one):
         hint = "https://"
     elif (one.check or one.checks) and hint[:4].lower() != "http":
-        # If checks use both schemes, the port serves both, and http sorts first.
+        # If the checks use both schemes, the port serves both. `min` then prefers http.
         hint = min(filter(None, map(_url_of, _own_checks(one))), default="")
     return scheme_at(one.port, one.metadata, hint)
 
 
 def shown_scheme(one: Registration) -> str:
-    """Return the field ``scheme`` of responses. Empty if callers would assume http."""
+    """Return the value for the response field ``scheme``.
+
+    It is empty if the scheme is http and callers would assume that anyway.
+    """
     scheme = scheme_of(one)
     return scheme if scheme == "https" or one.port == HTTPS_PORT else ""
 
@@ -43,7 +48,8 @@ def shown_scheme(one: Registration) -> str:
 def app_protocol_of(one: Registration) -> AppProtocol:
     """Return the HTTP version with which to call an instance.
 
-    A gRPC check proves HTTP/2 only for gRPC: the port may also serve HTTP/1.1.
+    A gRPC check shows only that gRPC calls need HTTP/2. The port may also serve other
+    calls with HTTP/1.1.
     """
     said = one.metadata.get("protocol")
     if said in _HTTP2_WORDS or not _HTTP2_WORDS.isdisjoint(one.tags):
@@ -55,7 +61,10 @@ def app_protocol_of(one: Registration) -> AppProtocol:
 
 
 def implied_metadata(one: Registration) -> dict[str, str]:
-    """Return metadata that gives a copy the same scheme and protocol without checks."""
+    """Return extra metadata that states the scheme and protocol the checks imply.
+
+    A copy in another datacenter has no checks, so it needs this metadata.
+    """
     implied = {}
     if (scheme := scheme_of(one)) != scheme_at(one.port, one.metadata, ""):
         implied["secure"] = "true" if scheme == "https" else "false"
@@ -78,7 +87,10 @@ def _is_eurekas_secure_port(one: Registration) -> bool:
 
 
 def _own_checks(one: Registration) -> Iterator[Check]:
-    """Yield the checks of the registered address, except unreliable lenient ones."""
+    """Yield the checks that probe the instance's registered host and port.
+
+    A lenient check is left out, because it is only a guess.
+    """
     if one.check and not one.check.is_lenient:
         yield one.check
     for check in one.checks:

@@ -1,10 +1,10 @@
 """Resolves ids as one token sees them, as if other tokens' services did not exist.
 
-Consul's and Eureka's clients find a registration by an id that we derive from theirs,
-the *wanted* id. A service of another token may have that id already. Then the
-registration gets a *substitute*: a free id, with an annotation that names the wanted
-id. Lookups find the registration by that annotation, even after the other service has
-left.
+Consul's and Eureka's clients find a registration by an id that we derive from the
+client's own id. We call that the *wanted* id. A service of another token may already
+have the wanted id. The new registration then gets a *substitute*: a free id, plus an
+annotation that names the wanted id. Lookups find the registration by that annotation,
+even after the other service has left.
 """
 
 import hashlib
@@ -36,7 +36,8 @@ class Scope:
         """Return the registrations for a wanted id: live ones first, then ended ones.
 
         There are several if the scope covers services of several tokens, or if a
-        lagging replica chose an id. Substitutes come last.
+        lagging replica chose an id. Within each of the two groups, registrations with a
+        substitute id come last.
         """
         found = self._standing_for(wanted, self.catalog.last_holder)
         if len(found) > 1:
@@ -71,9 +72,10 @@ class Scope:
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
         """Return the id to register under: the last holder's id, or a free id.
 
-        All replicas choose the same substitute, so the log accepts only one of two
-        concurrent requests. Another client can occupy a predictable id, so the last
-        resort is a random id.
+        The substitute id is deterministic. If two replicas handle the same registration
+        concurrently, they choose the same id, and only one of the two writes succeeds.
+        Another client could occupy that predictable id, so the last resort is a random
+        id.
         """
         if (holder := self.last_holder(wanted)) is not None:
             return holder.service_id
@@ -86,9 +88,10 @@ class Scope:
         return _substitute(wanted, os.urandom(_DIGEST_BYTES))
 
     def _is_free(self, service_id: ServiceId) -> bool:
-        """True if an id is free. Another token's tombstone keeps it taken.
+        """True if an id is free.
 
-        That tombstone must stay, as it tells its client to register again.
+        An id is not free while it has the tombstone of another token's registration.
+        That tombstone must stay, because it tells the other client to register again.
         """
         if service_id in self.catalog.copies.waiting:
             return False

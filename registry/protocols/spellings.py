@@ -1,4 +1,4 @@
-"""Finds services by a name in any letter case, as other protocols do."""
+"""Finds services by name regardless of letter case, as Consul, DNS and Eureka do."""
 
 from collections.abc import Callable, Sequence
 
@@ -12,10 +12,10 @@ from registry.wire.fields import NAME
 def absent(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Sequence[str]:
-    """Return the services that a caller means by a name that has no instances.
+    """Return the services to record as looked up, for a name that has no instances.
 
-    These are the vanished services with that name in any letter case, or else the name
-    itself if it is valid.
+    These are the services with that name, in any letter case, that have lost their
+    instances. If there are none, return the name itself if it is valid.
     """
     if vanished := [*filter(may_see, vanished_as(catalog, name))]:
         return vanished
@@ -29,16 +29,23 @@ def vanished_as(catalog: Catalog, name: str, claim: str = SPELLING) -> list[str]
 
 
 class Spellings:
-    """Indexes the names with a capital letter. The catalog finds lower-case names."""
+    """Finds all spellings of a lower-case service name.
+
+    Only names with a capital letter are indexed here. The catalog itself can look up
+    the lower-case name.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # By the name in lower case.
+        # Maps a lower-case name to its spellings that contain a capital letter.
         self._capitalized: dict[str, tuple[str, ...]] = {}
 
     def of(self, lower: str) -> tuple[str, ...]:
-        """Return the services whose name in lower case is this, such as `shop@west`."""
-        # Avoid a function call here, as every unknown DNS name takes this path.
+        """Return the services whose name in lower case is ``lower``.
+
+        The name may be that of a remote service, such as `shop@west`.
+        """
+        # This is `is_remote`, inlined because every unknown DNS name takes this path.
         if MARK in lower:
             found = self._catalog.failovers.remote_spellings(plain_name(lower))
             return tuple(sorted(name for name in found if name.lower() == lower))

@@ -30,11 +30,12 @@ from registry.state.catalog import limits
 from registry.support.names.addresses import canonical_host
 from registry.support.names.labels import LABEL_NAMES
 
-# Only one of several concurrent writes wins each round, and a service may add all its
-# checks at once.
+# The most attempts of a write that conflicts with concurrent writes. Only one write
+# wins each attempt, and a service may add all its checks in parallel requests.
 MAX_TRIES = 20
 
-# These rules name no service: the writer finds it, and checks the permission for it.
+# These rules name no service. The handler finds the service, and then checks the
+# permission for it.
 WRITE = Rule(Permission.REGISTER)
 ROUTINE_WRITE = Rule(Permission.REGISTER, is_routine=True)
 
@@ -53,7 +54,7 @@ class Permissions:
         )
 
     def user(self) -> str:
-        """Return the user to whom the shared limits charge this request."""
+        """Return the user whose share of the shared limits this request uses."""
         return user_of(self._request)
 
     def permit(self, *names: str) -> None:
@@ -98,9 +99,10 @@ class Permissions:
         return pod if origin and canonical_host(origin) == canonical_host(host) else ""
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
-        """Return a registration whose probes have no more privileges than this client.
+        """Give a registration's probes no more access than this client has.
 
-        Existing checks are confined, too: the client may have changed their host.
+        This also applies to checks that the request did not change, because the client
+        may have changed the host that they probe.
         """
         checks = request.checks
         if not all(check.only_reads for check in checks):
@@ -128,7 +130,7 @@ async def with_secrets(
     warn: Warn,
     deadline_s: float,
 ) -> RegistrationRequest:
-    """Return a registration that ``is_written_back``, with the stored secrets."""
+    """Replace each `(hidden)` in a registration's checks with the stored secret."""
     formers = await current_formers(sent, context, permissions, deadline_s)
     return hidden_values.restored(sent, formers, warn)
 
@@ -139,16 +141,16 @@ async def current_formers(
     permissions: Permissions,
     deadline_s: float,
 ) -> list[Registration]:
-    """Catch up, and return the registrations that the client may have read."""
+    """Catch up, and return the registrations that ``sent`` may be based on."""
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, permissions.covers)
 
 
 class BaseWriter:
-    """Carries out one request with our own use cases, and raises like ``Registrar``.
+    """Carries out one write request through the ``Registrar``, and raises its errors.
 
-    Create it after the body has arrived, because the request's deadline begins then.
-    Callers check the client's permissions before they call these methods.
+    Create the writer after the body has arrived, because that starts the request's
+    deadline. Callers check the client's permissions before they call these methods.
     """
 
     def __init__(self, context: Context, permissions: Permissions, warn: Warn) -> None:
@@ -171,7 +173,11 @@ class BaseWriter:
         may_replace: bool = True,
         is_change: bool = False,
     ) -> None:
-        """Write a registration. ``is_change`` means the client sent only a part."""
+        """Write a registration.
+
+        ``is_change`` means that the client changes only a part of an existing
+        registration, such as one check.
+        """
         if hidden_values.is_written_back(request):
             request = await with_secrets(
                 request, self.context, self.permissions, self.warn, self.deadline_s
@@ -182,8 +188,8 @@ class BaseWriter:
         may_replace = may_replace and request.port != 0 and permissions is None
         before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
-            # A partial change, as by an operator, must not unblock the registration's
-            # names.
+            # A partial change, for example by an operator, must not give the
+            # registration a name that it is blocked from.
             request = replace(request, keeps_bars=True)
         if (
             before
@@ -197,7 +203,9 @@ class BaseWriter:
             and before.origin != confined.origin
             and _keeps_probe(request, before)
         ):
-            # Another client may have pointed that probe at this client's private pages.
+            # This client did not send the stored probe, so do not give the probe this
+            # client's access. Another client may have aimed it at this client's private
+            # pages.
             confined = replace(confined, origin="")
         service_id, _ = await self.registrar.register(
             confined,
@@ -227,11 +235,11 @@ class BaseWriter:
 def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
     """True if a request keeps a stored HTTP check that its client did not send.
 
-    Such a check is the stored object itself, while a check that was sent again is
-    merely equal to it.
+    We recognize such a check by object identity. A check that the client sent again is
+    equal to the stored check, but is a different object.
     """
     if request.has_single_check:
-        return True  # Only our own API sends these.
+        return True  # Only the native API sets such a check, so it was stored before.
     stored = {id(check) for check in before.checks if check.kind == "http"}
     return any(id(check) in stored for check in request.checks)
 
@@ -259,7 +267,11 @@ def labels_in(metadata: Mapping[str, object]) -> dict[str, Any]:
 
 
 async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
-    """Retry a write that lost a race. By then this replica has applied the winner."""
+    """Call ``attempt``, and retry it if it conflicts with a concurrent write.
+
+    No wait is needed, because this replica has applied the other write by the time the
+    conflict is reported.
+    """
     for _ in range(MAX_TRIES - 1):
         try:
             return await attempt()

@@ -1,1 +1,1 @@
-"""Our own API, which is also that of the earlier registry."""
+"""The registry's own HTTP API, compatible with the registry that preceded this one."""

@@ -59,7 +59,7 @@ class DocsApi(Endpoints):
         answer="application/json",
     )
     async def openapi(self, request: web.Request) -> web.Response:
-        # In a thread, as it takes some 50 ms of processor time.
+        # Build it in a thread, because that takes about 50 ms of CPU time.
         body = await asyncio.to_thread(document_text)
         return file_response(request, body, "application/json")
 

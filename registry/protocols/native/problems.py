@@ -61,7 +61,10 @@ Problems = tuple[Problem, ...]
 
 
 def leaves(kind: Problem) -> Iterator[Problem]:
-    """Yield the classes without subclasses: only these are raised."""
+    """Yield the error classes under ``kind`` that have no subclasses.
+
+    Only those classes are ever raised.
+    """
     children = kind.__subclasses__()
     if not children:
         yield kind
@@ -69,12 +72,12 @@ def leaves(kind: Problem) -> Iterator[Problem]:
         yield from leaves(child)
 
 
-# All requests.
+# Errors that any request can return.
 ANY: Problems = (MalformedRequest, HeadTooLarge, BadRequest, InternalError)
 # Unknown paths and methods.
 NO_PATH: Problems = (NotFound, MethodNotAllowed)
-# Only on the paths of other protocols, which the document does not describe, or in the
-# remark about one copy.
+# Errors that no route in the OpenAPI document returns. They occur on the paths of other
+# protocols, or as the result for a single copy in a sync's request.
 OF_PROTOCOLS: Problems = (
     UnknownCheck,
     RegistrationChanged,
@@ -107,7 +110,7 @@ REGISTER: Problems = (
 
 
 def of_path(operation: str) -> Problems:
-    """Return the errors for a name that fits no path: it is blank, or has braces."""
+    """Return the errors for a path parameter that is blank or contains braces."""
     return (NotFound,) if "{" in operation else ()
 
 

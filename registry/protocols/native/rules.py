@@ -14,12 +14,15 @@ def named(request: Request) -> Iterable[str]:
 
 
 def named_own(request: Request) -> Iterable[str]:
-    """Like ``named``, but refuse a remote service, which no permission could allow."""
+    """Like ``named``, but refuse a service of another datacenter."""
     return (parameters.NAME.read(request),)
 
 
 def listed(request: Request) -> Iterable[str]:
-    """Return all services, or none if the handler filters by ``permitted.part_of``."""
+    """Return the services that a list needs permission for: normally all of them.
+
+    With ``?permitted``, return none, because the handler then filters the list.
+    """
     return () if options.PERMITTED.read(request.query) else (EVERY,)
 
 
@@ -29,7 +32,8 @@ def watched(request: Request) -> Iterable[str]:
     return listed(request) if names is None else names
 
 
-# Metrics contain names of services. A setting can open them to everyone.
+# Metrics need `discover` for all services, because they contain service names. The
+# setting `auth.open_metrics` lifts this requirement.
 METRICS = Rule(Permission.DISCOVER, every)
 ALL = Rule(Permission.DISCOVER, every)
 BACKUP = Rule(Permission.BACKUP, every)

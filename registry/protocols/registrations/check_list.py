@@ -1,13 +1,13 @@
 """The field ``checks`` of a registration: several checks, each with its own result.
 
-People also send the lists of Consul or Docker under this name, and earlier versions
-ignored the field. So a check counts only if it is in our form: it has a ``kind`` or a
-``path``, no unknown field and no wrong value. Any other is left out with a warning, and
-the rest of the list still counts. A duration or a threshold is clamped to its limits,
-with a warning.
+People also send checks in Consul's or Docker's format under this name, and earlier
+releases ignored the field. A check is therefore used only if it is in our format: it
+has a ``kind`` or a ``path``, no unknown field and no invalid value. Any other check is
+left out with a warning, and the rest of the list is still used. A duration or a
+threshold that is out of range is clamped, with a warning.
 
-A read shows only the result of each check. If a client writes that result back, it
-stands for the stored check.
+Reads show only the result of each check, not its definition. If a client sends such a
+result back in ``checks``, the stored check is kept.
 """
 
 import re
@@ -187,7 +187,8 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         _KINDS,
     ),
 )
-# Serializers write these values for unset fields. 0 also matches false.
+# Serializers write these values for unset fields. `False` is covered too, as it equals
+# 0.
 _UNSET: tuple[object, ...] = ("", 0, [], {})
 _TABLE: Table = tuple(replace(field, unset=_UNSET) for field, _ in _ROWS)
 _COUNTS_FOR = {field.name: kinds for field, kinds in _ROWS}
@@ -197,7 +198,7 @@ _BOUNDS = {
     for field in _TABLE
     if field.name.endswith(("_seconds", "failures", "successes"))
 }
-# The fields that a ``NamedCheck`` calls differently.
+# Maps field names in the body to the attributes of ``NamedCheck``, where they differ.
 _IN_MODEL = {
     "tls": "uses_tls",
     "tls_server_name": "server_name",

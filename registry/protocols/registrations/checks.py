@@ -1,10 +1,12 @@
 """The field ``check`` of a registration: how its instance is checked.
 
 People also send checks in the formats of other software. If such a check is
-unambiguous, it is translated, and a warning shows the translation. Otherwise the
-instance gets a lenient check, which suits both kinds of these services: some send
-heartbeats and would fail any probe, while others send none and rely on a probe of their
-own port.
+unambiguous, it is translated, and a warning shows the translation.
+
+Otherwise the instance gets a *lenient* check: a passing probe renews the lease, and
+heartbeats overrule a failing probe. That suits both kinds of services that send such
+checks. Some send heartbeats and would fail any probe. Others send no heartbeats, and
+rely on a probe of their own port.
 """
 
 from dataclasses import replace
@@ -48,13 +50,13 @@ from registry.wire.fields import (
     text,
 )
 
-# Bounds of the fields.
+# Limits on the values of a check's fields.
 MAX_KIND_LENGTH = 32
-# The bound of ``failures`` and ``successes``.
+# The highest value of ``failures`` and ``successes``.
 MAX_TIMES = 1_000
 HTTP_STATUS = (100, 599)
 DEFAULT_PATH = "/health"
-# How many ignored fields a warning names.
+# The most ignored fields that one warning lists.
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
@@ -136,7 +138,7 @@ ROWS: Table = (
         other_words=("status_code",),
     ),
 )
-# Go writes an empty text or 0 for what is not set.
+# Go's clients send an empty string or 0 for a field that is not set.
 _TABLE = tuple(replace(field, unset=("", 0)) for field in ROWS)
 SCHEMA = described(
     "Check",
@@ -151,12 +153,13 @@ _DOCUMENTED = frozenset(FIELDS)
 _KNOWN = KnownFields(_TABLE)
 _OWN_NAMES = Names(FIELDS)
 
-# Other software names the field after the kind of check, with the target as its value.
+# In other software, the field's name is the kind of check and its value is the target,
+# as in `{"tcp": "host:port"}`.
 _TARGETS = ("http", "https", "tcp", "grpc")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 # Marks the kinds of checks that the registry cannot run remotely, such as scripts.
 _IMPOSSIBLE = "impossible"
-# All words that a check of other software may have, and what they mean.
+# The field names that other software uses in checks, mapped to our names.
 _WORDS = Names(
     (*FIELDS, *_TARGETS),
     also={
@@ -227,7 +230,7 @@ def _is_foreign(name: str) -> bool:
 def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
     given: _Given = {}
     left_out: list[str] = []
-    # Documented names come first, so they win.
+    # Process our documented field names first, so that they win over synonyms.
     for name, value in sorted(sent.items(), key=lambda item: _is_foreign(item[0])):
         if value in (None, "", 0):
             continue
@@ -268,9 +271,10 @@ def _why_lenient(field: str) -> str:
 
 
 def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
-    """Return the lenient check that replaces an impossible one. Raises nothing.
+    """Return the lenient check that replaces a check we cannot run. Never raises.
 
-    At the instance's own port only the documented fields count, as in version 0.1.0.
+    The probe of the instance's own port uses only our documented fields, as in release
+    0.1.0.
     """
     fields = {name: given[name][1] for name in FIELDS if name in given}
     fields |= {"kind": sent.get("kind"), "path": sent.get("path")}
@@ -297,7 +301,7 @@ def _other_probe(given: _Given, host: str) -> OtherProbe | None:
 
 
 def _port_in(place: object) -> int:
-    """Return the port of an address in any form that ``here`` accepts, or else 0."""
+    """Return the port in an address, or 0. Accepts the same forms as ``here``."""
     address = str(place.get("port") if isinstance(place, dict) else place)
     address = f":{address}" if address.isdigit() else address
     try:
@@ -324,7 +328,7 @@ def _set_target(given: _Given, checked: Checked) -> str:
     elif "kind" in given or "path" in given:
         name, value = given.get("kind", ("kind", DEFAULT_KIND))
         kind = _WORDS.meant(str(value))
-        # With our own field name, a wrong value gets the usual error later.
+        # If the client used our field `kind`, a bad value gets the usual error later.
         if kind not in _TARGETS:
             return impossible if name == "kind" else name
         name, value = given.get("path", ("path", True))
@@ -361,7 +365,8 @@ def _shown(check: Check) -> str:
         name: int(value) if isinstance(value, float) and value.is_integer() else value
         for name, value in fields_of(check, "").items()
     }
-    if check.path:  # `registry why` shows warnings to readers.
+    # Hide secrets, because `registry why` shows this warning to other users.
+    if check.path:
         fields["path"] = redact_url(check.path)
     return orjson.dumps(fields).decode()
 
@@ -380,7 +385,7 @@ def here(
         value = _address(kind, value, checked.port)
     address = str(value)
     if kind == "grpc" and ":" not in address:
-        return kind, address  # Only the name of a service.
+        return kind, address  # The value is only the name of a gRPC service.
     if kind != "https" and (not address or address.startswith("/")):
         return kind, address
     if address.startswith("/"):
@@ -392,7 +397,8 @@ def here(
         port = url.port or _DEFAULT_PORTS.get(url.scheme, checked.port)
     except ValueError:
         return None
-    # Consul and Kubernetes run such checks on the machine of the instance.
+    # Treat a missing or loopback host as the instance's host, because Consul and
+    # Kubernetes run their checks on the instance's machine.
     host = canonical_host(url.hostname or "localhost")
     own = canonical_host(checked.host)
     is_same = _may_be_same(host, own) if by_any_name else host == own
@@ -410,9 +416,11 @@ def here(
 
 
 def _may_be_same(host: str, other: str) -> bool:
-    """True if two hosts may be the same: a name and an IP, or a short and a full name.
+    """True if two hosts may be the same machine.
 
-    Services register with one of them and name the other in the check.
+    That is assumed for a name and an IP address, and for a short name and its fully
+    qualified form. Services often register with one form, and use the other form in
+    their check.
     """
     if host == other or _is_address(host) != _is_address(other):
         return True
@@ -426,7 +434,7 @@ def _is_address(host: str) -> bool:
 def _address(kind: str, probe: Fields, own_port: int) -> str:
     """Return the address of a probe that is written in Kubernetes' format."""
     port, host = str(probe.get("port")), probe.get("host") or "localhost"
-    if not port.isdigit():  # A named port of a container.
+    if not port.isdigit():  # A container's named port: assume the registered port.
         port = str(own_port)
     path = str(probe.get("path") or probe.get("service") or "").lstrip("/")
     scheme = str(probe.get("scheme") or kind).lower()

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 
 class EurekaStatus(StrEnum):
-    """Callers use only instances that are UP."""
+    """An instance's status in Eureka. Callers use only instances that are UP."""
 
     UP = "UP"
     DOWN = "DOWN"
@@ -23,7 +23,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     The metadata and the lease are stored in the registration's own fields.
     """
 
-    # In upper case.
+    # The application's name, in upper case.
     app: str
     instance_id: str
     host_name: str
@@ -34,7 +34,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_port_enabled: bool = True
     secure_port: int = 443
     is_secure_port_enabled: bool = False
-    # Each may hold several names, with commas between them.
+    # Each of the two VIP fields may hold several names, separated by commas.
     vip_address: str = ""
     secure_vip_address: str = ""
     home_page_url: str = ""
@@ -49,13 +49,14 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     renewal_interval_s: int = 30
     # When the client last changed these values, by its own clock; 0 if it did not say.
     last_dirty_ms: int = 0
-    # Older versions ignore fields that they do not know, like the following.
+    # The following fields were added later. Older releases ignore them.
     sid: str = ""
-    # The lease that the client sent; 0 if that is the registration's TTL.
+    # The lease duration that the client sent, or 0 if it equals the registration's TTL.
     duration_s: int = 0
     # The id that Netflix's own server would give the instance, if it differs from ours.
     alias: str = ""
-    # The entries that are beyond the limits of the registration's own metadata.
+    # The metadata entries that did not fit within the limits of the registration's
+    # metadata.
     more_metadata: dict[str, str] = {}
 
     @property

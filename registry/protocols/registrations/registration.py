@@ -1,6 +1,6 @@
 """The body of ``POST /register``: a table of its fields, and the parser that reads it.
 
-Null and the empty text mean absent, and unknown fields are ignored.
+Null and an empty string count as absent, and unknown fields are ignored.
 """
 
 import re
@@ -67,7 +67,8 @@ from registry.wire.fields import (
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}
 
 
-# A string that is accepted as a single tag. Other strings look like unsplit lists.
+# `tags` may be a plain string if it matches this pattern. Other strings are refused,
+# because they look like several tags in one string.
 _ONE_TAG = re.compile(r"[^\s,;\[{][^\s,;]*")
 
 # The prefixes of hosts that may be loopback or wildcard addresses.
@@ -83,7 +84,8 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
     rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
-    # The checks whose results the client may have read, and may write back.
+    # The stored checks of this instance. A client may send their results back in
+    # `checks` to keep them.
     stored_checks: tuple[NamedCheck, ...] = ()
 
 
@@ -122,8 +124,8 @@ def _by_rules(
         )
         raise invalid("host", rule)
     if sent.get("elected") is True and isinstance(tags := sent.get("tags"), list):
-        # The client wrote back an elected leader. Drop the tag, or it would outlast the
-        # leadership.
+        # The client has read an elected leader and is registering it again. Drop the
+        # tag `leader`, or the instance would keep it after losing the leadership.
         sent = {**sent, "tags": [tag for tag in tags if tag != LEADER]}
     request = _KNOWN.read(sent, partial(_parse, warn, peer, terms, sent.keys()), warn)
     if request.checks:
@@ -145,7 +147,10 @@ def _parse(
 def _with_first_status(
     request: RegistrationRequest, settings: RegistrationDefaults
 ) -> RegistrationRequest:
-    """Let all of ``checks`` begin as passing, or all wait for their first result."""
+    """Apply the initial status to the named checks.
+
+    Either all checks start as passing, or all wait for their first result.
+    """
     status, named = request.initial_status or settings.initial_status, request.checks
     if status is Status.HEALTHY:
         passing = partial(msgspec.structs.replace, initial_state=CheckState.PASSING)
@@ -153,7 +158,8 @@ def _with_first_status(
     elif not _has_full_check(request.check, request.health_endpoint) and all(
         one.is_reported for one in named
     ):
-        # No probe would end "starting". The reported checks keep it off the list.
+        # Only a probe can end the status "starting", and there is none. The TTL checks
+        # keep the instance unlisted until their first report.
         status = Status.HEALTHY
     return msgspec.structs.replace(request, checks=named, initial_status=status)
 
@@ -201,7 +207,7 @@ def _warn_of_changes(
 
 
 def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[str]:
-    """Return the kind of a name or an id. Blanks around it are removed."""
+    """Return a validator for a name or an id. It strips surrounding whitespace."""
 
     def check(value: object, field: str, _: object) -> str:
         if isinstance(value, str) and pattern.fullmatch(value):
@@ -216,10 +222,11 @@ def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[st
 
 
 def _was_ignored(field: str, reading: Registering) -> bool:
-    """True if 0.1.0 would have accepted this body, but ignored the field.
+    """True if release 0.1.0 would have accepted this body, but ignored the field.
 
-    That version knew only the documented spelling. So a field in another spelling must
-    not cause live instances to become unlisted.
+    That release knew only the documented spelling of each field. A client that has
+    always sent another spelling must not have its instances unlisted now that we
+    recognize it.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)
@@ -228,7 +235,8 @@ def _was_ignored(field: str, reading: Registering) -> bool:
 
 def _service_id(value: object, field: str, reading: Registering) -> object:
     if value == reading.parsed["name"] and _was_ignored(field, reading):
-        # Spring's serviceId names the service: its instances would replace each other.
+        # In Spring, `serviceId` is the name of the service. If we used it as the id,
+        # the service's instances would replace each other.
         raise invalid(field, "is the name of the service here, not of an instance")
     return _SERVICE_ID.check(value, field, reading)
 
@@ -248,7 +256,7 @@ def _host_in(given: str, field: str, port: object) -> str:
         return given
     if not given:
         raise invalid(field, "is empty")
-    if not given.isprintable():  # urlsplit leaves out line breaks.
+    if not given.isprintable():  # urlsplit would silently drop line breaks.
         raise invalid(field, HOST_RULE)
     try:
         url = urlsplit(given if "://" in given else f"//{given}")
@@ -263,7 +271,7 @@ def _host_in(given: str, field: str, port: object) -> str:
 
 
 def _check_reach(host: str, field: str, reading: Registering) -> None:
-    """Warn of a host that means a different machine to each client."""
+    """Warn about a loopback or wildcard host, which other machines cannot call."""
     peer = canonical_host(reading.peer)
     is_here = not peer or is_loopback(peer)
     if is_wildcard(host):
@@ -297,7 +305,7 @@ def _weight(value: object, field: str, reading: Registering) -> int:
 
 
 def _check_zero(field: str, meaning: str, reading: Registering) -> None:
-    """Refuse a 0, or warn of it, if a serializer may have written it for "not set"."""
+    """Refuse a 0, or warn about it, if the client may have meant "not set"."""
     if _was_ignored(field, reading):
         raise invalid(field, f"0 means {meaning}")
     if any(value in (None, "") for value in reading.sent.values()):
@@ -318,7 +326,7 @@ def _ttl_seconds(value: object, field: str, reading: Registering) -> float:
 def _metadata(value: object, field: str, _: Registering) -> dict[str, MetadataValue]:
     if not isinstance(value, dict):
         if value == []:
-            return {}  # PHP writes an empty map like this.
+            return {}  # PHP serializes an empty map as an empty list.
         raise invalid(field, f"must be an object, not {kind_of(value)}")
     if None in value.values():
         value = {key: item for key, item in value.items() if item is not None}
@@ -356,12 +364,13 @@ def _check_metadata_value(value: object, field: str, key: str) -> None:
 def _tags(value: object, field: str, _: Registering) -> tuple[str, ...]:
     if not isinstance(value, list):
         if value == {}:
-            return ()  # Lua writes an empty list like this.
+            return ()  # Lua serializes an empty list as an empty object.
         if isinstance(value, str) and _ONE_TAG.fullmatch(value):
             return (printable(value, field, limits.MAX_TAG_LENGTH),)
         rule = f'must be a list of strings, such as ["a", "b"], not {kind_of(value)}'
         raise invalid(field, rule)
-    if None in value or "" in value:  # Many languages split an empty text into [""].
+    # Splitting an empty string gives [""] in many languages.
+    if None in value or "" in value:
         value = [tag for tag in value if tag not in (None, "")]
     if len(value) > limits.MAX_TAGS:
         raise invalid(field, f"may hold at most {limits.MAX_TAGS}")
@@ -391,7 +400,7 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
 
 
 def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
-    """Check a flag. Earlier versions ignored it, so a wrong value is no error."""
+    """Validate a flag. An invalid value only warns, as earlier releases ignored it."""
     try:
         return FLAG.check(value, field, reading)
     except InvalidField as error:
@@ -434,11 +443,12 @@ def _initial_status(value: object, field: str, reading: Registering) -> Status |
 
 
 def _is_unintended(field: str, reading: Registering) -> bool:
-    """True if the instance would never be listed, although 0.1.0 listed it.
+    """True if ``initial_status: starting`` would keep the instance unlisted by mistake.
 
-    That version ignored other spellings of the field, and treated any object as a
-    check. If neither applies, the service may intend to end "starting" with a
-    heartbeat.
+    Without a full check, only a heartbeat with a status can end "starting". Release
+    0.1.0 listed such an instance anyway in two cases: it ignored other spellings of the
+    field, and it treated any object in ``check`` as a full check. Those clients must
+    keep working. In other cases, the client may intend to send that heartbeat.
     """
     parsed = reading.parsed
     endpoint = parsed.get("health_endpoint", "")
@@ -540,7 +550,7 @@ _ROWS: Table = (
         " by them, whatever the registry's setting says",
     ),
 )
-# Serializers write an empty text for what is not set.
+# Serializers write an empty string for a field that is not set.
 FIELDS = tuple(replace(field, unset=("", *field.unset)) for field in _ROWS)
 SCHEMA = described(
     "Registration",

@@ -1,7 +1,9 @@
-"""The annotations that a link copies: those that Consul or Eureka show to any caller.
+"""The annotations that a link copies to another datacenter.
 
-The source removes secrets and blocked names. The receiving datacenter validates what
-arrives, because the readers of both protocols trust a stored annotation.
+These are the annotations that Consul's or Eureka's API shows to any caller. The source
+datacenter removes secrets, and names that the instance is blocked from. The receiving
+datacenter validates the annotations, because the code that serves both protocols
+assumes that a stored annotation is valid.
 """
 
 from collections.abc import Collection
@@ -18,9 +20,11 @@ from registry.state.catalog.instances.name_claims import EUREKA, SPELLING
 from registry.support.wording.redaction import redact_url
 from registry.wire.fields import invalid
 
-# The placeholder for a secret in a URL can be longer than the secret.
+# Twice the usual limit, because the placeholder for a secret in a URL can be longer
+# than the secret.
 MAX_BYTES = 2 * limits.MAX_ANNOTATIONS_BYTES
-# Only on a copy: "true" if a check of the instance warns. Copies have no checks.
+# Set to "true" on a copy if one of the original instance's checks is in the state
+# `warning`. The checks themselves are not copied.
 WARNS = "consul.warns"
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.MAX_PORT)]
@@ -38,7 +42,7 @@ class _Port(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     default: bool = False
 
 
-# Each key with the type of its JSON value, or None for plain text.
+# Maps each copied annotation to the type of its JSON value, or to None for plain text.
 SHARED: dict[str, Any] = {
     "consul.id": None,
     "consul.node": None,
@@ -93,7 +97,8 @@ def checked(sent: object) -> tuple[tuple[str, str], ...]:
     for key, value in pairs:
         try:
             if key in _DECODERS:
-                # Responses are written by orjson, which only supports 64-bit numbers.
+                # Check that orjson can serialize the value for responses. It supports
+                # only 64-bit numbers.
                 orjson.dumps(msgspec.to_builtins(_DECODERS[key].decode(value)))
         except (msgspec.DecodeError, orjson.JSONEncodeError, RecursionError) as error:
             raise invalid(f"annotations.{key}", f"is not valid: {error}") from None

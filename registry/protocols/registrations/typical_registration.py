@@ -1,13 +1,13 @@
 """A fast path for parsing the registrations that nearly all clients send.
 
-This parser accepts a body only if the table in ``registration.py`` would accept it with
-the same values and without a warning. It leaves all other bodies to the table. It
-requires:
+This parser accepts a body only if the full parser, the table of fields in
+``registration.py``, would accept it with the same values and without a warning. All
+other bodies go to the full parser. The conditions are:
 
-- Text is ASCII without escapes. Then it is all printable, as JSON allows no control
-  characters, and it has the same length in the body and in the value.
-- The body is so short that its tags and metadata cannot be too long.
-- There is no unknown field, and no 0 that may mean that a field is not set.
+- The body is ASCII without escapes. All its text is then printable, because JSON allows
+  no raw control characters, and each string has the same length as its JSON form.
+- The body is so short that its tags and metadata cannot exceed their size limits.
+- There is no unknown field, and no 0 that may mean "not set".
 """
 
 from collections.abc import Callable
@@ -23,7 +23,8 @@ from registry.model import RegistrationRequest
 from registry.state.catalog import limits
 from registry.wire.fields import NAME, SERVICE_ID, Schema, Table
 
-# A float may grow to this length when it is serialized again.
+# A short number in the metadata may grow to this many characters when it is serialized
+# again as a float.
 _MAX_NUMBER_CHARS = 24
 MAX_BODY_BYTES = min(
     limits.MAX_TAGS_BYTES,
@@ -31,14 +32,14 @@ MAX_BODY_BYTES = min(
 )
 _BACKSLASH, _DELETE = 0x5C, 0x7F
 
-# The fields that ``parse`` below supports. It names each one explicitly, which is 20%
-# faster than a generic approach. A body with any other field is left to the table.
+# The fields that ``parse`` below supports. It names each field explicitly, which is 20%
+# faster than a loop. A body with any other field goes to the full parser.
 _FIELDS = (
     *("name", "host", "port", "service_id", "ttl_seconds", "health_endpoint"),
     *("metadata", "tags", "zone", "weight", "version"),
 )
 _TYPES = {"string": str, "integer": int, "number": float, "boolean": bool}
-# What msgspec calls the bounds of JSON Schema.
+# Maps the bounds of JSON Schema to the argument names of `msgspec.Meta`.
 _BOUNDS = {
     "minimum": "ge",
     "maximum": "le",
@@ -50,14 +51,17 @@ _BOUNDS = {
 
 
 class Typical(Protocol):
-    """The parser."""
+    """The type of the parser that ``typical`` builds."""
 
     def __call__(self, body: bytes) -> RegistrationRequest | None:
-        """Return None for a body that is left to the table."""
+        """Parse a body, or return None if it needs the full parser."""
 
 
 def typical(table: Table, near: tuple[str, ...]) -> Typical:
-    """Build the parser. Hosts with a prefix in ``near`` are left to the table."""
+    """Build the fast parser from the table of fields.
+
+    A body whose host begins with a prefix in ``near`` needs the full parser.
+    """
     rows = [(f, _type_of(f.kind.schema)) for f in table if f.name in _FIELDS]
     body_type = msgspec.defstruct(
         "Typical",

@@ -19,30 +19,35 @@ from registry.wire.fields import Schema, Table
 
 # The name of the policy's schema, which is both a request body and a response.
 POLICY = "Policy"
-# A type, or several possible ones. A string is a content type, or POLICY.
+# Describes a response body: one type, or a tuple of possible types. A string is either
+# a content type or POLICY.
 Content = type | GenericAlias | str | tuple[type, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Declares one route, as the decorator of its handler in ``Endpoints``.
+    """Declares one route. Use it as the decorator of a handler in ``Endpoints``.
 
-    The router, the guard, the hints and the OpenAPI document all read this declaration.
+    The router, the permission check, the hints in error messages and the OpenAPI
+    document all read this declaration.
     """
 
     # The method and the path, such as ``GET /services``.
     operation: str
     about: str
     _: KW_ONLY
-    # The needed permission. If it names no services, the handler must check them.
+    # The permission that a client needs. If the rule does not say for which services,
+    # the handler must check the permission for each service itself.
     rule: Rule
-    # The queue in which its requests wait under overload.
+    # The queue in which this route's requests wait under overload.
     priority: Priority = Priority.FIRST
     # True if simple requests may bypass aiohttp. The response must not be a stream.
     is_fast: bool = False
-    # False for a GET whose HEAD would use up a pick, or never end.
+    # False if HEAD must be refused: on some routes it would count as a load balancing
+    # pick, or would never finish.
     allows_head: bool = True
-    # Options and headers. Parameters in the path are found by their names.
+    # The query options and headers that the route accepts. Path parameters need not be
+    # listed, because they are looked up by their names in `operation`.
     takes: Table = ()
     body: Schema | str | None = None
     is_body_needed: bool = True
@@ -56,7 +61,8 @@ class Endpoint:
     others: Mapping[int, type] = field(default_factory=dict)
     # The errors that this route can return, besides those common to all routes.
     refused: Problems = ()
-    # If set, the document lists the route after this operation, not with its own group.
+    # If set, the OpenAPI document lists the route after the operation named here,
+    # instead of with the route's own group.
     after: str = ""
 
     def __call__[Method](self, handler: Method) -> Method:
@@ -81,7 +87,10 @@ class Endpoints:
         return await full_id(self._context, request)
 
     async def _own_id(self, request: Request) -> ServiceId:
-        """Like ``_service_id``, for a write. Raises RemoteInstance."""
+        """Like ``_service_id``, but raise RemoteInstance for another datacenter's id.
+
+        Writes use this, because only a link may change such an instance.
+        """
         service_id = await self._service_id(request)
         refuse_copy(self._context.catalog, service_id)
         return parameters.ID.check(service_id)

@@ -1,4 +1,7 @@
-"""`GET /audit`: merges the members' recent audit records, and says what they cover."""
+"""`GET /audit`: merges the recent audit records of all members.
+
+The response also says, for each member, since when its records are complete.
+"""
 
 from collections.abc import Iterator
 from operator import attrgetter
@@ -29,15 +32,16 @@ from registry.wire.versions import is_before_0_5
 
 TOPIC = "audit"
 ASK_WITHIN_S = 2.0
-# The size limit for one member's records, so that they and their coverage fit into a
-# response of ``AllMembers``.
+# The size limit for one member's records. It leaves room for the member's
+# `AuditCoverage` within the size limit of an ``AllMembers`` response.
 MAX_PART_BYTES = 250 * 1024
 
 
 class _Wanted(msgspec.Struct):
     who: str | None = None
     kind: AuditKind | None = None
-    # Seconds before now, so the members' clocks need not agree.
+    # The age of the oldest wanted record, in seconds. Using an age instead of a time
+    # means that the members' clocks need not agree.
     since: float | None = None
     limit: int = SHOWN_RECORDS
 
@@ -48,7 +52,7 @@ class _Part(msgspec.Struct):
 
 
 class AuditApi(Endpoints):
-    """Serves the audit log to administrators, and to members that collect it."""
+    """Serves the audit log to administrators, and to other members that merge it."""
 
     subject = "Explaining"
 
@@ -119,7 +123,7 @@ def _redacted(kept: Kept, node_id: str) -> AuditRecord:
 
 
 def _cut(coverage: AuditCoverage, at: str) -> None:
-    """Mark the list as truncated: the records from ``at`` backwards are missing."""
+    """Mark a member's records as truncated: those at or before ``at`` are missing."""
     coverage.is_cut = True
     for kind, after in coverage.complete_after.items():
         coverage.complete_after[kind] = max(after, at)

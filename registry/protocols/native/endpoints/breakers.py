@@ -1,7 +1,8 @@
-"""`/breakers`: lists circuit breakers, and takes orders from operators.
+"""`/breakers`: lists circuit breakers, and lets operators open, close or reset one.
 
-The instance of an order is looked up in this replica's catalog. So the replica first
-catches up with all acknowledged writes, such as a registration at another replica.
+To change a breaker, we look up its instance in this replica's catalog. The instance may
+have just registered at another replica, so this replica first catches up with all
+acknowledged writes.
 """
 
 from collections.abc import Iterable
@@ -112,7 +113,7 @@ class BreakerApi(Endpoints):
         return struct_response(answer, {INDEX_HEADER: str(ordered.index)})
 
     def _refuse_stand_in(self, name: ServiceName, instance: str) -> None:
-        """Raise RemoteInstance if an id or an address names a link's copy."""
+        """Raise RemoteInstance if ``instance`` belongs to another datacenter."""
         catalog = self._context.catalog
         if (place := split_host_port(instance)) is not None:
             shown = catalog.shown((name, canonical_host(place[0]), place[1]))
@@ -121,7 +122,7 @@ class BreakerApi(Endpoints):
 
 
 def _breaker_of(instance: Instance) -> wire.Breaker:
-    """Return an instance's breaker. Without a record it is closed."""
+    """Return an instance's breaker. If none is stored, the breaker is closed."""
     registration = instance.registration
     breaker = instance.breaker or _NEVER_OPENED
     return wire.Breaker(
@@ -142,13 +143,16 @@ def _breaker_of(instance: Instance) -> wire.Breaker:
     )
 
 
-# In these states, ``limit_ms`` is an operator's time limit. In other states it limits
-# trial calls.
+# In these states, ``limit_ms`` is how long the state that an operator forced lasts. In
+# other states, it is the time limit for trial calls.
 _LIMITED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
 def _until(breaker: Breaker) -> str | None:
-    """Return roughly when this state ends. The leader decides by its own clock."""
+    """Return the approximate time at which the breaker's current state ends.
+
+    The exact time depends on the leader's clock.
+    """
     lasts_ms = breaker.limit_ms
     if breaker.state in (BreakerState.OPEN, BreakerState.MONITOR):
         lasts_ms = breaker.open_ms

@@ -1,6 +1,6 @@
-"""`/services/{service_name}/canary`: the steps of a release.
+"""`/services/{service_name}/canary`: the steps of a canary release.
 
-Each changes only the split of the policy, and may be repeated.
+Each step changes only the traffic split in the service's policy, and is safe to repeat.
 """
 
 from collections.abc import Callable
@@ -36,7 +36,8 @@ from registry.routing.policies.policies import NONE, WHATEVER
 from registry.wire.traffic import ServiceTraffic
 from registry.wire.versions import feature_is_off
 
-# How often a step without If-Match is planned again after another change of the policy.
+# The most attempts for a request without If-Match. An attempt fails if another request
+# changes the policy at the same time.
 MAX_TRIES = 3
 
 _CANARY: Problems = (
@@ -110,7 +111,8 @@ class CanaryApi(Endpoints):
         )
 
     async def _body(self, request: web.Request) -> bytes:
-        # Both the response and a refusal reveal the service's versions.
+        # Also require `discover`, because both the response and the errors reveal the
+        # service's versions.
         permit(request, Permission.DISCOVER, own_name(request))
         return await self._context.read_body(request)
 

@@ -1,4 +1,4 @@
-"""The console's files. They hold nothing of the catalog, so they need no token."""
+"""Serves the console's files. They contain no catalog data, so they need no token."""
 
 from aiohttp import web
 

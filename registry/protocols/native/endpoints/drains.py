@@ -1,7 +1,8 @@
 """Drains and undrains one instance, or all instances on a host.
 
-The instances are looked up in this replica's catalog. So the replica first catches up
-with all acknowledged writes, such as a registration at another replica.
+The instances are looked up in this replica's catalog. An instance may have just
+registered at another replica, so this replica first catches up with all acknowledged
+writes.
 """
 
 from contextlib import suppress
@@ -34,7 +35,8 @@ from registry.support.names.remote_names import only_its_link
 from registry.wire.instances import HostWritten, Written
 from registry.wire.locks import Lock
 
-# The most services that the response for a host names.
+# After draining a host, the response lists at most this many services that have no
+# healthy instance left.
 MAX_NAMED = 100
 
 _DRAIN: Problems = (*problems.WRITE_BY_ID, *problems.BODY, TooManyDrains)
@@ -161,8 +163,8 @@ class DrainingApi(Endpoints):
         self, answer: HostWritten, done: Drained, deadline_s: float
     ) -> web.Response:
         """Respond, naming the host's services that have no healthy instance now."""
-        # The drains took effect, so the response must not be an error. If these fields
-        # are missing, the client knows that the replica could not find out.
+        # The drains took effect, so the response must not be an error. If the replica
+        # cannot catch up in time, it leaves out the two `none_healthy` fields.
         with suppress(NotReplicated, NotCaughtUp, IndexNotReached):
             applied = Consistency(min_index=done.index)
             await self._context.discovery.reach(applied, deadline_s=deadline_s)

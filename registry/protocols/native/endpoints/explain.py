@@ -59,7 +59,8 @@ from registry.wire.states import HealthState
 from registry.wire.times import time_of
 
 MAX_HISTORY = 50
-# The beginning of an IP address. Such a text would also be a valid service name.
+# Matches the beginning of an IP address. An address can also be a valid service name,
+# so this tells the two apart.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
 READ_ID = Rule(Permission.DISCOVER, is_by_id=True)
@@ -95,7 +96,8 @@ class ExplainApi(Endpoints):
             may_set_policy=may(request, Permission.POLICY, asked),
         )
         if explanation.matched == "nothing":
-            # The question may match something that the client is not allowed to see.
+            # Without the permission, respond with 403 instead of "no match", because
+            # the query may match something that the client cannot see.
             permit(request, Permission.DISCOVER, _service_of(asked))
         sees = seen_by(request)
         known = Dependencies(self._context, self._context.versions, sees)
@@ -298,11 +300,12 @@ def _living_body(
     )
     fields = msgspec.to_builtins(living)
     if plans and (plan := plans[0]).is_lenient:
-        # One field is named after the kind that the client sent, which may be any text.
+        # The lenient fields are merged in as a dict, because one of them is named after
+        # the kind of check that the client sent, which may be any text.
         fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
     if instance.registration.check is None:
-        # Released versions put `check` near the end if none was registered. Keep that
-        # order of fields.
+        # If no check was registered, earlier releases put `check` and `drain` at the
+        # end of the JSON object. Keep that order of fields.
         fields |= {name: fields.pop(name) for name in ("check", "drain")}
     return orjson.dumps(fields)
 

@@ -1,4 +1,7 @@
-"""`GET /export`, which other datacenters' links read. Links do not count as callers."""
+"""`GET /export`, from which the links of other datacenters copy our services.
+
+These reads are not recorded as lookups, so a link never appears as a caller.
+"""
 
 import asyncio
 from typing import cast
@@ -20,7 +23,7 @@ from registry.protocols.native.rules import READ_SOME
 from registry.wire.syncs import Export, ExportedAddress
 
 # A waiting link checks for changes at most this often. Otherwise every write would cost
-# work for every link, even for services that the link does not get.
+# work for every link, even a write to a service that the link does not copy.
 LOOK_AGAIN_S = 0.05
 
 
@@ -66,14 +69,18 @@ class ExportApi(Endpoints):
             rewound=is_rewound,
             complete=page.is_complete,
             denied=scope.denied(),
-            # They are rendered already, since their size decides where a page ends.
+            # The addresses are already serialized, because their size decided where the
+            # page ends.
             addresses=cast(list[ExportedAddress], [*map(msgspec.Raw, page.addresses)]),
         )
         headers = {INDEX_HEADER: str(page.cursor.seen)}
         return json_response(msgspec.json.encode(answer), headers)
 
     async def _is_rewound(self, cursor: Cursor | None) -> bool:
-        """Catch up with a cursor. True if the cluster has never reached it."""
+        """Wait until this replica has reached the index in a link's cursor.
+
+        Return True if the cluster never had that index, for example after a restore.
+        """
         context = self._context
         await self._demand_current()
         if cursor is None or cursor.cluster_id != context.discovery.cluster_id():
@@ -85,7 +92,10 @@ class ExportApi(Endpoints):
         return False
 
     async def _demand_current(self) -> None:
-        """Raise NoLeader if this replica is stale, as the link could not tell."""
+        """Raise NoLeader if this replica may be behind the leader.
+
+        The link could not detect that itself, and would copy outdated instances.
+        """
         if (age_ms := (await self._context.reach()).age_ms) is not None:
             raise NoLeader(
                 f"this replica may be {age_ms / 1000:.0f} s behind its leader, or has"
@@ -100,7 +110,8 @@ class ExportApi(Endpoints):
         scope = Scope(
             wanted, grant.patterns(Permission.DISCOVER) if grant else (EVERY,)
         )
-        # An empty list would remove all the link's copies.
+        # Refuse instead of returning an empty list, which would make the link remove
+        # all its copies.
         if grant and not scope.permitted:
             raise NotPermitted(
                 f"the client {grant.name!r} may not discover any service: it needs"

@@ -1,7 +1,8 @@
 """`/keys` and `/sessions`: lists for the console and the doctor, without values.
 
 Programs read and write keys through Consul's API. These lists are for people, who also
-need them while there is no leader. So they take no barrier unless the client asks.
+need them while there is no leader. The handlers therefore do not wait to catch up with
+the leader, unless the client asks for a consistent read.
 """
 
 from bisect import bisect_right
@@ -27,7 +28,7 @@ from registry.state.keys.records import Pair, Session
 from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
 from registry.wire.times import time_of
 
-# The default limit of a page.
+# The default number of items on a page.
 SHOWN = 100
 # A response names at most this many keys of each session.
 MAX_NAMED_KEYS = 10
@@ -103,7 +104,7 @@ class KeysApi(Endpoints):
     async def sessions(self, request: web.Request) -> web.Response:
         """List the sessions, oldest first.
 
-        As in Consul, any reader of keys sees all.
+        As in Consul, a client that may read any key sees all sessions.
         """
         context, query = self._context, request.query
         after = int(options.AFTER_SESSION.read(query) or 0)

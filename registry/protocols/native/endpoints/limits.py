@@ -19,7 +19,8 @@ from registry.support.wording.visible import visible
 from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
-# How much of a filler (the name that uses most of a limit) a metric's label may show.
+# The *filler* of a limit is the name that uses most of it. A metric label shows at most
+# this many folders and characters of that name.
 MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 
 
@@ -39,9 +40,10 @@ class LimitsApi(Endpoints):
         answer=Limits,
     )
     async def limits(self, request: web.Request) -> web.Response:
-        """Show the limits.
+        """Show how full each limit is.
 
-        Key and lock totals need the permissions of `GET /cluster`.
+        The totals for keys and locks are shown only to clients that may also see them
+        in `GET /cluster`.
         """
         hidden: list[str] = []
         if not may(request, Permission.DISCOVER, EVERY):
@@ -68,9 +70,10 @@ class LimitsApi(Endpoints):
         }
 
     def _label(self, use: LimitUse) -> str:
-        """Return a filler's metric label, reduced to what is safe to publish.
+        """Return the metric label for the name that uses most of a limit.
 
-        Readers of metrics need no permission for keys, and perhaps no token.
+        The name is shortened or left out, because readers of metrics need no permission
+        for keys, and may not need a token at all.
         """
         config, name = self._context.config, use.filler
         is_public = config.auth.open_metrics and not self._context.gate.is_open
@@ -90,7 +93,10 @@ class LimitsApi(Endpoints):
 
 
 def _sees_filler(request: web.Request, use: LimitUse) -> bool:
-    """True if the client may see a filler. For a prefix, it must see all its names."""
+    """True if the client may see the name that uses most of a limit.
+
+    If that is a prefix, the client must be allowed to see every name with the prefix.
+    """
     name, sees_all = use.filler, may(request, Permission.DISCOVER, EVERY)
     match use.filler_kind:
         case "services" | "policies":

@@ -58,9 +58,11 @@ _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 
 
 def fenced(request: Request) -> Iterable[str]:
-    """Return all services, after validating the options for breaking a lock.
+    """Validate the options for breaking a lock, and return all services.
 
-    So a release that forgot its id gets that error, not one about needing `admin`.
+    The options are validated before the permission. A client that meant to release a
+    lock but left out its id is then told so, instead of being told that it needs
+    `admin`.
     """
     locks.fence_to_break(request.query)
     return (EVERY,)
@@ -120,7 +122,8 @@ class LocksApi(Endpoints):
             address=locks.candidate_address(request.query) if service else "",
             permissions=permissions,
             deadline_s=context.deadline_s(),
-            # Other contenders would wait a whole TTL for a client that has gone.
+            # Do not give the lock to a client that has disconnected: other contenders
+            # would have to wait a whole TTL.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             permit=partial(self._contender, request),
             user=user_of(request),
@@ -235,10 +238,11 @@ class LocksApi(Endpoints):
         return self._written(context.lock_service.describe(name))
 
     def _shown(self, request: Request, name: str) -> Lock:
-        """Describe a lock, hiding the token name of an election from mere readers.
+        """Describe a lock, hiding the holder's token name where necessary.
 
-        Other locks are visible only to contenders and to clients that discover
-        everything.
+        The name is hidden only for elections, which every reader of the service can
+        see. Other locks are visible only to their contenders and to clients that may
+        discover all services.
         """
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
@@ -255,7 +259,11 @@ class LocksApi(Endpoints):
         return any(search in text.lower() for text in texts)
 
     async def _reach(self, request: Request) -> dict[str, str]:
-        """Wait for consistency. Without a leader, refuse waiters so they move on."""
+        """Wait for the requested consistency, and return the response headers.
+
+        Without a leader, a blocking query fails, so that its client tries another
+        replica.
+        """
         context, url = self._context, request.rel_url
         wanted, blocking = options.consistency(url), options.blocking_options(url)
         if blocking is not None:
@@ -280,7 +288,7 @@ class LocksApi(Endpoints):
         return Held((watches, subject), change, blocking.wait_s, is_race)
 
     async def _full_id(self, sent: str, service: str) -> str:
-        """Return the registration of a service that an id or a short id stands for."""
+        """Expand a short id to the full id of one of the service's registrations."""
         short_ids = self._context.short_ids
         if short_ids.is_exact(sent, service.__eq__):
             return sent
@@ -288,7 +296,10 @@ class LocksApi(Endpoints):
         return await short_ids.meant(sent, service.__eq__) or sent
 
     def _contender(self, request: Request) -> Contender:
-        """Raises NotPermitted unless the client may hold the lock in the path."""
+        """Return the client as a contender for the lock in the path.
+
+        Raises NotPermitted if the client may not hold that lock.
+        """
         judge_again(request)
         name, grant = parameters.LOCK.read(request), judged_grant(request)
         service = elected_service(name)

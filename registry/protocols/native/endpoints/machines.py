@@ -1,7 +1,8 @@
 """`/machines`: lists machines, begins and ends their maintenance, and removes them.
 
-A client sees and changes only what concerns its own services. As with drains, the
-replica catches up with all acknowledged writes before it changes a machine.
+A client sees and changes a machine only as far as the services in its token are
+affected. As with drains, the replica catches up with all acknowledged writes before it
+changes a machine.
 """
 
 from collections.abc import Iterable
@@ -167,7 +168,11 @@ class MachinesApi(Endpoints):
     async def _warn_of_services(
         self, request: web.Request, word: str, covered: Iterable[str]
     ) -> None:
-        """Warn of services that a maintenance has emptied, or does not cover."""
+        """Warn about the effects of a maintenance.
+
+        It may leave a service without healthy instances, or miss services on the
+        machine that the client may not register.
+        """
         sees, permissions = seen_by(request), Permissions(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):
             names = listed(empty, MAX_NAMED)
@@ -200,7 +205,7 @@ class MachinesApi(Endpoints):
         return _written(machine.name, self._context.catalog.index, ended=ended)
 
     def _warn_of_syncs(self, request: web.Request, machine: Machine) -> None:
-        """Warn if copies are listed again while their sync is still not running."""
+        """Warn if ending a maintenance relists copies whose sync is not running."""
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         copies = filter(None, (each.registration.copy for each in machine.instances))
         for name in sorted({copy.sync for copy in copies}):
@@ -217,7 +222,8 @@ class MachinesApi(Endpoints):
     async def remove(self, request: web.Request) -> web.Response:
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
-            # The client may read a record that it cannot change.
+            # Search again with the permission to discover. If that finds a record, the
+            # client gets 403 instead of 404.
             machine = await self._find(machine.name, seen_by(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
@@ -249,7 +255,10 @@ class MachinesApi(Endpoints):
         )
 
     async def _find(self, word: str, sees: Sees, *, is_bounded: bool = True) -> Machine:
-        """Find a machine. With ``is_bounded``, refuse an address that many share."""
+        """Find a machine by name or address.
+
+        With ``is_bounded``, raise InvalidField if too many machines share the address.
+        """
         catalog, lane = self._context.catalog, self._context.pacer.lane("machines")
         found = await machines_known_as(
             catalog, word, sees, lane, MAX_AT_AN_ADDRESS + 1

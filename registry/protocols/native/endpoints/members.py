@@ -12,7 +12,8 @@ from registry.protocols.native.problems import Problems
 from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import Roster, RosterAfterAdding
 
-# Refusals from before the replica was added, which no longer apply.
+# Reasons why a replica could not join that adding it resolves. They are not reported in
+# the response.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
 _MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)

@@ -36,7 +36,8 @@ class MetricsApi(Endpoints):
     async def metrics(self, request: web.Request) -> web.Response:
         """Return the metrics in Prometheus' text format."""
         context, config = self._context, self._context.config
-        # `auth.open_metrics` opens neither the list of services nor their metadata.
+        # `auth.open_metrics` lets anyone read the metrics, but that must not reveal the
+        # names or the metadata of services.
         may_discover = not config.auth.open_metrics or context.gate.is_open
         with_details = may_discover or config.metrics.open_details
         samples = await self._series.samples(with_details=with_details)

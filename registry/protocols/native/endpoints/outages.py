@@ -1,4 +1,4 @@
-"""Services that are down, who calls whom, and where the failures are."""
+"""Reports which services are down, their callers, and the hosts with failures."""
 
 from collections.abc import Hashable
 
@@ -36,10 +36,12 @@ from registry.wire.states import HealthState
 from registry.wire.versions import feature_is_off
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
-# Each open console polls the failures, and counting them reads the whole catalog. So a
-# response is cached for KEPT_FOR_S per instance in the catalog, up to MAX_KEPT_S.
+# Each open console polls `/failures`, and building the response reads the whole
+# catalog. The response is therefore cached, for KEPT_FOR_S times the number of
+# instances, but at most for MAX_KEPT_S.
 KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
-# For how many different sets of permissions a response is cached.
+# The most responses to `/failures` that are cached. There is one for each set of
+# permissions.
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
@@ -92,7 +94,7 @@ class OutagesApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, NotDown),
     )
     async def dismiss(self, request: web.Request) -> web.Response:
-        """A repeated dismissal succeeds, too."""
+        """Dismiss a service's outage. Dismissing it again also succeeds."""
         context, name = self._context, parameters.NAME.read(request)
         deadline_s = context.deadline_s()
         await self._reach(CONSISTENT)

@@ -1,9 +1,10 @@
 """Lists, reads, sets, previews and undoes policies.
 
-A client can send back what it has read. In addition to the policy, a response has the
-service's name and the ``position`` at which the policy was set. Sent back, ``position``
-is a condition like ``If-Match``, so no client overwrites a change that it has not seen.
-The other fields that only responses have are ignored.
+A client can edit a response and send it back as a request. Besides the policy, a
+response has the service's name and the ``position`` (in the Raft log) at which the
+policy was set. In a request, ``position`` is a precondition like ``If-Match``, so that
+the client does not overwrite a change that it has not seen. Other fields that exist
+only in responses are ignored.
 """
 
 from bisect import bisect_right
@@ -78,7 +79,7 @@ from registry.wire.policies import (
 from registry.wire.times import time_of
 from registry.wire.versions import feature_is_off
 
-# The default limit of a page.
+# The default number of policies on a page.
 SHOWN = 100
 # Fields that a response has in addition to the policy.
 _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
@@ -104,7 +105,9 @@ class PolicyApi(Endpoints):
         after, limit = (option.read(request.query) for option in options.PAGE)
         provenance = await context.reach(options.consistency(request.rel_url))
         if not context.catalog.rules.guarded_expectations:
-            # `registry apply` asks this first, and so never writes without a guard.
+            # Before the upgrade, the cluster cannot do the conditional writes that
+            # `registry apply` needs. That command sends this request first, so the
+            # error stops it before it writes anything.
             advice = "this works after `registry upgrade finalize`"
             raise feature_is_off(context.catalog.rules.schema, advice)
         headers = read_headers(context.catalog.index, provenance)
@@ -172,7 +175,8 @@ class PolicyApi(Endpoints):
         body = await self._context.read_body(request)
         fields = json_object(body)
         policy, position = _policy_in_body(fields, name)
-        # Clients of this service will see instances of these services, too.
+        # With this policy, callers of the service will see the instances of the
+        # failover services, so the client must be allowed to discover those.
         permit(request, Permission.DISCOVER, *policy.failover)
         self._guard_name(request, name)
         deadline_s = self._context.deadline_s()
@@ -205,9 +209,9 @@ class PolicyApi(Endpoints):
         refused=(*problems.SET_POLICY, *problems.BODY, InvalidPolicy),
     )
     async def note_applied(self, request: web.Request) -> web.Response:
-        """Record the route.
+        """Record which default route ``registry apply`` has applied.
 
-        This leaves the policy and its ETag, so retries are safe.
+        The policy and its ETag do not change, so retries are safe.
         """
         context, name = self._context, own_name(request)
         body = await context.read_body(request)
@@ -230,7 +234,7 @@ class PolicyApi(Endpoints):
         refused=(*problems.READ, *problems.BODY, InvalidPolicy),
     )
     async def preview(self, request: web.Request) -> web.Response:
-        """Preview a policy. This writes nothing, so any reader of the service may."""
+        """Preview a policy. This writes nothing, so ``discover`` is sufficient."""
         context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
         policy, position = _policy_in_body(
@@ -238,7 +242,7 @@ class PolicyApi(Endpoints):
         )
         headers = age_headers(await context.reach(consistency))
         judge_again(request)
-        # The response reveals whether these services have instances.
+        # The response reveals whether the failover services have instances.
         permit(request, Permission.DISCOVER, *policy.failover)
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
@@ -271,9 +275,13 @@ class PolicyApi(Endpoints):
         refused=(*problems.SET_POLICY, *problems.BODY, TooManyPolicies, MemoryFull),
     )
     async def undo(self, request: web.Request) -> web.Response:
-        """Restore a policy. Retries are safe: the body names a policy, not a count."""
+        """Restore an earlier policy.
+
+        Retries are safe, because the body names the policy to restore, not a number of
+        steps to go back.
+        """
         context, name = self._context, own_name(request)
-        permit(request, Permission.DISCOVER, name)  # The response is the history.
+        permit(request, Permission.DISCOVER, name)  # The response shows the history.
         body = await context.read_body(request)
         to, latest = orders.policy_undo(body, partial(warn, request))
         deadline_s = context.deadline_s()
@@ -312,7 +320,7 @@ class PolicyApi(Endpoints):
         refused=problems.SET_POLICY,
     )
     async def delete(self, request: web.Request) -> web.Response:
-        """This request is safe to retry."""
+        """Remove a service's policy. This is safe to retry."""
         name = own_name(request)
         deadline_s = self._context.deadline_s()
         expected = await expected_of(self._context, request, name, deadline_s)
@@ -327,7 +335,8 @@ class PolicyApi(Endpoints):
     def _warn_of_release(
         self, request: web.Request, name: str, written: PolicyWritten
     ) -> None:
-        # Ask the history, as this replica may have been behind before the write.
+        # Find the previous canary release in the history. Reading it before the write
+        # would be unreliable, because this replica may have been behind.
         changes = pairwise(self._context.catalog.policies.changes(name))
         releases = {new.at_ms: (old.release, new.release) for old, new in changes}
         for text in ending(*releases.get(written.at_ms, (None, None))):
@@ -343,7 +352,8 @@ class PolicyApi(Endpoints):
     def _guard_name(self, request: web.Request, name: str) -> None:
         """Refuse a new policy whose name would divert another service's xDS calls.
 
-        A policy is enough to make a name exist for xDS.
+        xDS treats a name as a service as soon as it has a policy, even without
+        instances.
         """
         catalog = self._context.catalog
         if catalog.policies.get(name) is not None:

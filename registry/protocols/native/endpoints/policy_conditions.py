@@ -19,7 +19,8 @@ from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.wire.fields import STRING, Kind, one_of, pattern_schema
 
-# The name of a service account comes from its issuer, and may be longer.
+# A policy's author is truncated to this length. Longer names occur for service
+# accounts, whose names come from their token issuer.
 MAX_AUTHOR_LENGTH = 100
 ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
 # ``expected_of`` checks these headers together.
@@ -36,7 +37,11 @@ CONDITIONS = (
 async def expected_of(
     context: Context, request: web.Request, name: ServiceName, deadline_s: float
 ) -> int:
-    """Return the position of the policy that the headers want to replace."""
+    """Return which policy version a write expects, from If-Match or If-None-Match.
+
+    A version is a position in the log. ``NONE`` means that the service must have no
+    policy, and ``WHATEVER`` that there is no precondition.
+    """
     wanted = ",".join(request.headers.getall("If-Match", ())) or None
     only_new = request.headers.get("If-None-Match")
     if only_new is not None and (wanted is not None or only_new.strip() != "*"):
@@ -49,7 +54,8 @@ async def expected_of(
     # * always matches: a service without a policy of its own has the defaults.
     if wanted is None or wanted.strip() == "*":
         return WHATEVER
-    # Before it has caught up, this replica may not know the id of its cluster.
+    # Catch up first. ETags contain the cluster's id, which this replica may not know
+    # yet.
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     positions = _positions(context, wanted)
     if len(positions) == 1:
@@ -62,9 +68,10 @@ async def expected_of(
 
 
 def _positions(context: Context, if_match: str) -> set[int]:
-    """Return the positions in a list of ETags.
+    """Return the policy versions (log positions) in a list of ETags.
 
-    Weak ETags are accepted too, as clients of earlier versions still have them.
+    Weak ETags are accepted too, because earlier releases sent them, and clients may
+    have stored them.
     """
     cluster = context.discovery.cluster_id()[:8]
     positions = set()
@@ -106,7 +113,7 @@ def author_of(request: web.Request) -> str:
 
 
 def authors_for(request: web.Request, service: str) -> Callable[[str], str]:
-    """Return a function that shows an author of a policy as the client may see it."""
+    """Return a function that masks a policy's author if the client may not see it."""
     sees = seen_by(request)
     shares_permission = may(request, Permission.POLICY, service)
     return partial(token_name_for, sees=sees, shares_permission=shares_permission)

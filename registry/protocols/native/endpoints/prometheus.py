@@ -5,8 +5,9 @@ those of Prometheus' Consul discovery, which its users know. Unhealthy instances
 targets, too, or they would disappear from the graphs when they matter most. After an
 error Prometheus keeps its targets, so a response is either the whole list or an error.
 
-Each separate instance at a shared address is a target, as each has its own labels.
-Stand-ins are not targets: their metrics would be counted as the local service's.
+If several instances share an address, each is a target, because each has its own
+labels. Instances of another datacenter that serve during a failover are not targets,
+because their metrics would be counted as the local service's.
 """
 
 import asyncio
@@ -37,11 +38,11 @@ from registry.support.names.labels import labels_of
 from registry.support.names.remote_names import is_remote
 from registry.wire.instances import Targets
 
-# Far more than one Prometheus can scrape.
+# A longer list is refused. This is far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
 # The number of targets in one piece of the response.
 PIECE = 100
-# How many lists may be built concurrently. A long one takes tens of megabytes.
+# How many lists may be built concurrently. A long list takes tens of megabytes.
 MAX_AT_ONCE = 1
 
 _NO_LABEL = re.compile(r"[^a-zA-Z0-9_]")

@@ -1,9 +1,12 @@
 """`/purge/{kind}`: previews and removes what a client has leaked, by name or prefix.
 
-A purge proposes the commands of single removals, a few at a time, and waits for them
-before the next ones. So other clients' writes never queue behind more than one batch.
-It removes only what existed at the preview's index, so it ends while the leak goes on.
-The handlers check the permission that the kind needs for the pattern.
+A purge proposes ordinary removal commands in small batches, and waits for each batch
+before it proposes the next. Other clients' writes therefore never queue behind more
+than one batch. A purge removes only the items that existed at the preview's index, so
+it finishes even if the client keeps creating new items.
+
+Each kind of item needs its own permission, which the handlers check for the given name
+or prefix.
 """
 
 import re
@@ -54,14 +57,14 @@ from registry.wire.states import HealthState
 ROUND_S = 1.0
 # A registration counts as in use for at least this long after a heartbeat.
 IN_USE_MS = 600_000
-# A younger registration may not have sent its first heartbeat yet.
+# A registration younger than this may not have sent its first heartbeat yet.
 NEW_MS = 60_000
 MAX_EXAMPLES = 5
 
 _OF_SERVICES = ("services", "policies", "expectations", "drains")
 _GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
-# Matches a part of a name that is a single digit, or contains two digits. It does not
-# match words such as `s3`.
+# Matches a part of a name that looks generated: it is a single digit, or contains two
+# digits. Words such as `s3` do not match.
 _NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
@@ -72,12 +75,15 @@ class _Item(NamedTuple):
     position: int
     is_in_use: bool
     removal: Proposable
-    # How many records its removal changes.
+    # How many records the item's removal changes. This limits a batch's size.
     cost: int = 1
 
 
 class PurgeApi(Endpoints):
-    """Handlers for purges. Both need the permission for removing a single item."""
+    """Handlers that preview and run purges.
+
+    Both need the same permission as removing the items one by one.
+    """
 
     subject = "Shared limits"
 
@@ -136,7 +142,7 @@ class PurgeApi(Endpoints):
         refused=(*problems.WRITE, InvalidField),
     )
     async def purge(self, request: web.Request) -> web.Response:
-        """This request is safe to retry."""
+        """Remove matching items for about a second. This is safe to retry."""
         wanted, index = await self._wanted(request), options.index(request)
         clock, removed, cost = self._context.clock, 0, 0
         until_s = clock.now_s() + ROUND_S
@@ -153,7 +159,7 @@ class PurgeApi(Endpoints):
         return struct_response(Purged(removed + await self._remove(batch), more=False))
 
     async def _wanted(self, request: web.Request) -> options.PurgeRequest:
-        """Parse and permit a request, and wait for all acknowledged writes."""
+        """Parse a request, check its permission, and catch up with the leader."""
         wanted = options.wanted(request)
         request[SUBJECT] = {"match": wanted.match}
         match wanted.kind:
@@ -273,8 +279,9 @@ class PurgeApi(Endpoints):
     def _is_alive(self, lease: Lease, now_ms: int) -> bool:
         """True if a registration sends heartbeats, passes a check, or is a copy.
 
-        In a service with callers, it also counts as alive if it has had no way to prove
-        it: it has no TTL and no check, or it is very new.
+        A registration without checks may have had no chance to show that it is alive,
+        because it has no TTL or is very new. It then counts as alive if its service has
+        callers.
         """
         r = lease.registration
         is_renewed = lease.renewed_at > r.generation and not lease.expired
@@ -316,6 +323,6 @@ class PurgeApi(Endpoints):
 
 
 def _is_numbered(name: str, wanted: options.PurgeRequest) -> bool:
-    """True if the part after the prefix has a number, as generated names do."""
+    """True if the name looks generated: a number follows the purged prefix."""
     prefix = prefix_of(wanted.match)
     return prefix is None or _NUMBERED.match(name, len(prefix)) is not None

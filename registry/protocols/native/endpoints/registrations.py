@@ -98,7 +98,8 @@ class RegistrationsApi(Endpoints):
             deadline_s=deadline_s,
             may_replace=may_replace,
             permissions=permissions,
-            # A disconnected client could never learn the id, and would register again.
+            # Skip the write if the client has disconnected. It would never learn its
+            # id, and would register a second time.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             user=partial(user_of, request),
             pod=Permissions(request).pod_at(wanted.host) if grant and grant.pod else "",
@@ -125,7 +126,10 @@ class RegistrationsApi(Endpoints):
         return checks_at_address(sent, formers)
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
-        """Return the service that holds an id. The client needs permission for it."""
+        """Return the name of the service that currently has this id, if any.
+
+        To take over the id, the client needs the permission for that service too.
+        """
         former = (
             None
             if service_id is None
@@ -147,7 +151,7 @@ class RegistrationsApi(Endpoints):
     async def heartbeat(self, request: Request) -> Answer:
         context = self._context
         sent: Any = request.match_info["service_id"]
-        if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always
+        if not request.body_exists and SERVICE_ID.fullmatch(sent):  # The common case.
             if context.short_ids.may_be_short(sent):
                 sent = await self._own_id(request)
             index = await context.registrar.heartbeat(

@@ -33,7 +33,7 @@ from registry.routing.outcomes.reports import Report
 from registry.wire.fields import ANY_NAME
 from registry.wire.routing import ReportAnswer
 
-# Larger than for other requests, so that a thousand reports fit.
+# The body limit is higher than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
 MAX_SINGLE_BYTES = 4 * 1024
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
@@ -50,8 +50,9 @@ class ReportApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._traffic_of = context.traffic_of
-        # Reports are accepted only once the replica has caught up. It never reverts
-        # (I10).
+        # Reports are accepted only once the replica has caught up. A replica that has
+        # caught up stays so (invariant I10 in docs/internals/architecture.md), so this
+        # flag can be cached.
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
 
@@ -85,7 +86,8 @@ class ReportApi(Endpoints):
         client = client_of(request)
         add_traffic = None if client is None else self._traffic_of(client)
         reporter = reporter_of(request.remote, client[0] or client[1] if client else "")
-        # An object in one line means the same in JSON and in NDJSON.
+        # A body with a single line parses the same as JSON and as NDJSON, so the fast
+        # path can ignore the content type.
         line = body.rstrip(b"\r\n")
         is_single = (
             self._has_caught_up
@@ -102,7 +104,9 @@ class ReportApi(Endpoints):
             )
         ):
             return _ONE_ACCEPTED
-        request[parse.BODY] = body  # The log of refusals looks there for the service.
+        # If the request is refused, the log of refusals takes the service's name from
+        # the body.
+        request[parse.BODY] = body
         content_type = request.headers.get("Content-Type", "").partition(";")[0]
         content_type = content_type.strip().lower()
         calm = report_rules.successes(body, content_type)
@@ -132,7 +136,8 @@ class ReportApi(Endpoints):
         refused: set[str] = set()
         checked = calm or report_rules.parsed(found, partial(warn, request))
         lane = context.pacer.lane("reports")
-        # A report with key hashes can take as long to process as five others.
+        # Use smaller slices if there are routing key hashes: such a report can take
+        # five times as long to process.
         size = SLICE // 5 if b"key_hash" in body else SLICE
         async for part in lane.slices(checked, size):
             concerned = [taken.service_of(each) for each in part]
@@ -159,11 +164,11 @@ class ReportApi(Endpoints):
 
 
 def _single(line: bytes) -> Report | None:
-    """Return the report if the line is a single valid one. This is a common case."""
+    """Parse a line that holds one valid report, or else return None."""
     try:
         document = orjson.loads(line)
         if not isinstance(document, dict) or not document.keys() <= report_rules.FIELDS:
-            # Other spellings also take the slow path, as they may cause warnings.
+            # Unknown or misspelled fields need the slow path, which warns about them.
             return None
         return report_rules.report("", document)
     except orjson.JSONDecodeError, InvalidField:
@@ -178,10 +183,15 @@ _ONE_ACCEPTED = _reported(ReportAnswer(accepted=1))
 
 
 def _is_permitted(request: Request, service: str | None) -> bool:
-    """True if the client may report on ``service``, from ``Reports.service_of``."""
+    """True if the client may send reports about a service.
+
+    ``service`` is None if it is unknown. The client then needs the permission for all
+    services.
+    """
     if service is None:
         return may(request, Permission.REPORT, EVERY)
-    # An invalid name belongs to no service, so its report will be counted as unknown.
+    # Permit an invalid name: no service has it, so the report is only counted as
+    # unknown.
     return ANY_NAME.fullmatch(service) is None or may(
         request, Permission.REPORT, service
     )

@@ -1,7 +1,8 @@
 """`/route`: picks the instances to call, from this replica's memory.
 
-The same request gets a different instance each time. So caches must not store the
-responses, and there is no HEAD.
+The same request gets a different instance each time. HTTP caches must therefore not
+store the responses. HEAD is not allowed, because it would advance the load balancer
+without returning an instance.
 """
 
 from collections.abc import Sequence
@@ -56,17 +57,20 @@ from registry.wire import routing as wire
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
-# The cache size for the rendered plain picks of all services, and the overhead of each
-# pick besides its body.
+# The size limit of the cache of serialized round-robin responses, and the estimated
+# overhead of each cached response besides its body.
 MAX_ROTATIONS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
-# Recheck a cached rotation this often: instances can be skipped, or get trial calls,
-# without a change of their service's index.
+# How often a cached round-robin rotation is checked again. The picker can start to skip
+# an instance, or give it trial calls, without a change of the service's index.
 PLAIN_FOR_S = 0.1
 
 
 @dataclass(slots=True)
 class _Rotation:
-    """A service's round-robin rotation at one index, with lazily rendered replies."""
+    """A service's round-robin state, valid for one index of the service.
+
+    The reply for each instance is serialized when it is first needed.
+    """
 
     index: int
     instances: Sequence[Instance]
@@ -170,9 +174,9 @@ class RouteApi(Endpoints):
         refused=problems.READ,
     )
     async def trial(self, request: Request) -> web.Response:
-        """Grant a trial call to a client that picks by itself.
+        """Grant a trial call to a client that does its own load balancing.
 
-        Empty means no permit.
+        The response is an empty object if no trial call is granted.
         """
         name = parameters.ANY_NAME.read(request)
         instances = route_options.ON_TRIAL.read(request.query) or ()
@@ -188,7 +192,8 @@ class RouteApi(Endpoints):
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
         """Pick an instance and record the lookup.
 
-        After a failover, the caller is recorded for both services, and not as a miss.
+        If the pick failed over to another service, the client is recorded as a caller
+        of both services. It does not count as having found no instance.
         """
         name, way = wanted.name, PICK
         try:
@@ -199,8 +204,10 @@ class RouteApi(Endpoints):
                 name = picked.service
         except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
-            # Record a filtered miss as unmatched. Routes do not count, as the service's
-            # state checks them itself. Nor do retries, which already got an instance.
+            # If the client's zone or filters may have caused the miss, record the
+            # lookup as unmatched. That does not apply to a retry (`exclude`), which
+            # already got an instance. Nor does it apply to the policy's routes, which
+            # are checked when the service's state is computed.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
                 way += UNMATCHED
             raise
@@ -209,7 +216,10 @@ class RouteApi(Endpoints):
         return picked
 
     def _count_refusal(self, request: Request, name: str) -> None:
-        """Count a refused pick as an error, if the caller also reports successes."""
+        """Count a failed pick as a failed call in the traffic metrics.
+
+        This is done only if the caller also reports its successful calls.
+        """
         client = client_of(request)
         if client is not None and self._context.reports.has_successes(name, client):
             self._context.traffic.add(
@@ -225,7 +235,9 @@ class RouteApi(Endpoints):
             if pool is None or pool.index != index:
                 return None
             if rotation is None or rotation.index != index:
-                # The first pick must differ between replicas, and after each eviction.
+                # Start a new rotation at a random instance. Otherwise all replicas
+                # would pick the same instance first, and again after each cache
+                # eviction.
                 last = (
                     rotation.turn
                     if rotation
@@ -240,18 +252,17 @@ class RouteApi(Endpoints):
             picked = context.picker.picked_plainly(
                 name, index, rotation.instances[turn]
             )
-            # A copy, since orjson's bytes keep its whole buffer.
+            # Copy the bytes, because orjson's result keeps its whole buffer allocated.
             body = bytes(memoryview(orjson.dumps(self._document(picked))))
             rotation.replies[turn] = Reply(
                 200, (*_headers(index).items(), JSON_TYPE), body
             )
             rotation.size_bytes += len(body) + PICK_BYTES
-            self._rotations.touch(
-                name
-            )  # Mark it as used, or its growth could evict it.
+            # Mark the entry as used, or resizing could evict it.
+            self._rotations.touch(name)
             self._rotations.resize(name, rotation.size_bytes)
         reply = rotation.replies[turn]
-        # The age of a link changes, so those headers are not cached.
+        # The headers about a datacenter's link contain its age, so they are not cached.
         if rotation.instances[turn].registration.datacenter:
             link = datacenters.link_headers(context, name)
             return Reply(200, (*link.items(), *reply.headers), reply.body)
@@ -272,7 +283,8 @@ class RouteApi(Endpoints):
     def _own_address(self, request: Request | None) -> str:
         view = self._context.view()
         if view.is_reader and request is not None:
-            # Read replicas share a name and a certificate, behind a load balancer.
+            # Read replicas run behind a load balancer and share one name and
+            # certificate, so use the name that the client connected to.
             scheme = "https" if self._context.config.tls.cert_file else "http"
             host = request.headers.get("Host")
             return f"{scheme}://{host}" if host else ""
@@ -325,7 +337,10 @@ def _chosen_fields(picked: Picked) -> dict[str, object]:
 
 
 def _fields(instance: Instance) -> dict[str, object]:
-    """Return an instance's fields, except empty ones and those that renewals change."""
+    """Return an instance's fields for a pick.
+
+    Empty fields are left out, and so are fields that change with each heartbeat.
+    """
     registration, breaker = instance.registration, instance.breaker
     state = BreakerState.CLOSED if breaker is None else breaker.state
     fields: dict[str, object] = {

@@ -118,7 +118,8 @@ class ServicesApi(Endpoints):
         )
         way = WATCH if blocking and blocking.index else READ
         if way == READ and wanted.status is not HEALTHY.status:
-            way = FOUND + READ  # The client wants the state, not an instance to call.
+            # The client is inspecting the service, not looking for an instance to call.
+            way = FOUND + READ
         follows = options.follows_policies(request.headers)
         if (
             follows
@@ -135,8 +136,9 @@ class ServicesApi(Endpoints):
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.warn_of_ignored_filters(url.query, known, partial(warn, request))
-        # Do not cache for a client that follows policies: the failover policy decides
-        # whether its read counts as a miss.
+        # Do not cache the response for a client that applies policies itself. Whether
+        # its lookup counts as a miss depends on the failover policy, so the handler
+        # must record each lookup.
         is_cached = (
             consistency is PLAIN and not follows and self._is_cacheable(name, blocking)
         )
@@ -163,7 +165,8 @@ class ServicesApi(Endpoints):
         """
         catalog = self._context.catalog
         if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:
-            # A caller that only prefers its zone asks again without it.
+            # Ignore the zone unless the policy requires it. A caller that only prefers
+            # its own zone asks again without the zone.
             labels, metadata = wanted.labels, wanted.metadata
             if catalog.policies.in_force(name).balancing.zone is not ZoneUse.REQUIRE:
                 labels = tuple(one for one in labels if one[0] != "zone")
@@ -181,7 +184,11 @@ class ServicesApi(Endpoints):
     def _source(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Source:
-        """Let the fast path repeat this read until a failover begins, moves or ends."""
+        """Return a ``Source`` with which the fast path can serve this read again.
+
+        It stays valid until a failover of the service begins, ends or changes
+        datacenter.
+        """
         version: Callable[[], int | None]
         if there := source_of(self._context.catalog, name):
             version = partial(self._version_of_copies, name, there)
@@ -191,7 +198,10 @@ class ServicesApi(Endpoints):
         return Source((name, wanted), version, list_now, listing.body_at)
 
     def _version_of_copies(self, name: str, there: str) -> int | None:
-        """Return the version, or None while the link is stale and its age changes."""
+        """Return the cache version of a service that is copied from another datacenter.
+
+        Return None while the link is stale, because the age header then keeps changing.
+        """
         catalog = self._context.catalog
         if link_age_ms(catalog, there, self._context.clock.wall_ms()):
             return None
@@ -205,7 +215,7 @@ class ServicesApi(Endpoints):
         if (text := self._bodies.text_of(name, wanted, listing)) is None:
             return None
         if there and (wanted.labels or wanted.metadata) and text.endswith(b"[]}"):
-            return None  # The handler must note this miss.
+            return None  # Let the handler record that the filter matched nothing.
         index = self._context.discovery.service_index(name)
         return Reply(
             200, (*self._headers(name, wanted, index).items(), JSON_TYPE), text
@@ -227,7 +237,7 @@ class ServicesApi(Endpoints):
         own_etag = f'"{context.discovery.cluster_id()[:8]}-'
         if not asked.index:
             return None
-        # If the client's list is from another cluster, then so is its index.
+        # If the client's ETag is from another cluster, then so is its index.
         if condition != "*" and own_etag not in condition:
             context.new_cluster.note_watcher(request.remote)
             return None
@@ -239,7 +249,10 @@ class ServicesApi(Endpoints):
         return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
 
     def _policy_index(self, name: str) -> int:
-        """Return the policy's index, which an empty service's own index omits."""
+        """Return the index at which the service's policy last changed.
+
+        The index of a service without instances does not reflect policy changes.
+        """
         return self._context.discovery.policy_position(name) >> POSITION_BITS
 
     def _headers(
@@ -249,18 +262,20 @@ class ServicesApi(Endpoints):
         index: int,
         asked: options.Blocking | None = None,
     ) -> dict[str, str]:
-        """Return the headers of a list. ``asked`` is a blocking query.
+        """Return the headers of a list. ``asked`` holds a blocking query's options.
 
-        Its client sends the returned index with the next query. For a name without
-        instances, the service's index may be older than the client's, or 0. Such a
-        query would return immediately, again and again. So the client's own index is
-        returned, unless this replica never reached it: then it is from a lost cluster.
+        A blocking client sends the returned index with its next query. For a name
+        without instances, the service's index may be lower than the client's, or 0. If
+        we returned that index, the client's queries would return immediately, again and
+        again. We therefore return the client's own index. The exception is an index
+        that this replica has never reached, which must come from a previous cluster.
         """
         returned = index
         if asked is not None:
             known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
-            # Only if the list is not outdated.
+            # Include the policy's index only if the list is current. Otherwise the
+            # client could skip a change of the list.
             if index == self._context.discovery.service_index(name):
                 returned = max(returned, self._policy_index(name))
         headers = {INDEX_HEADER: str(returned), **self._defaults}

@@ -1,18 +1,20 @@
 """`GET /snapshot`: the whole catalog as a file, for backups.
 
-The file has the state at the beginning of the response. It is encoded while the client
-reads, so neither a large catalog nor a slow client delays other requests.
+The file holds the catalog as it was when the response began. It is encoded piece by
+piece while the client reads, so neither a large catalog nor a slow client delays other
+requests.
 
-A replica knows what it has sent, but not whether the file was stored: the client's disk
-may be full. So `registry snapshot save` verifies the file and confirms it with `POST
-/snapshot/saved`. Other programs do not confirm. Their backup counts once they have read
-the whole file, and a second metric records when that was. Both kinds of backup are also
-recorded in the catalog, so that the doctor still sees them after a replica is lost.
+A replica knows what it has sent, but not whether the client stored the file: the
+client's disk may be full. `registry snapshot save` therefore verifies the file, and
+then confirms it with `POST /snapshot/saved`. Other programs, such as curl, do not
+confirm. Their download counts as an unconfirmed backup once they have read the whole
+file, and has a metric of its own. The times of both kinds of backup are also stored in
+the catalog, so that `registry doctor` still sees them after a replica is lost.
 
-Keys are included only for a client with `backup` or `admin`, or for every client if the
-registry has no tokens. The cluster's tokens are included only for a client with one of
-these permissions, or on `admin.sock`. A snapshot that lacks keys or tokens says so, and
-does not count as a backup.
+A snapshot includes the key-value store only for a client with the permission `backup`
+or `admin`, or if the registry uses no tokens. It includes the cluster's tokens only for
+a client with one of these permissions, or for a client on `admin.sock`. A snapshot that
+lacks keys or tokens is marked as incomplete, and does not count as a backup.
 """
 
 import asyncio
@@ -52,15 +54,18 @@ from registry.state.catalog.snapshots.snapshot import without_tokens
 from registry.state.keys.snapshot import without_keys
 from registry.wire.cluster import SnapshotSaved
 
-# Each snapshot keeps its state in memory until the client has read it.
+# The most concurrent downloads. Each keeps its state of the catalog in memory until the
+# client has read it.
 MAX_AT_ONCE = 2
-# The time for the disk's worker to encode a piece, and for the client to read it.
+# The timeout for encoding one piece of the file and sending it to the client.
 PIECE_WITHIN_S = 30.0
 WHOLE_WITHIN_S = 1_800.0
-# A backup is valid even if it is not recorded, so do not wait long for a leader.
+# The timeout for storing a backup's time in the catalog. It is short, because the
+# backup is valid even if that fails.
 RECORD_WITHIN_S = 1.0
 COMMAND_AGENT = "registry-cli"
-# If the wall clock and the monotonic clock diverge by more, the wall clock was set.
+# If the wall clock and the monotonic clock diverge by more than this, we assume that
+# the wall clock was adjusted.
 CLOCK_SET_S = 10.0
 
 _TOPIC, _CONFIRMED, _UNCONFIRMED = "backup", b"confirmed", b"unconfirmed"
@@ -71,10 +76,10 @@ _log = structlog.stdlib.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class _Moment:
-    """A wall time that stays right if the clock is corrected later."""
+    """A point in time, recorded on both the wall clock and the monotonic clock."""
 
     wall_s: float
-    # By the monotonic clock.
+    # The time on the monotonic clock.
     at_s: float
 
     @classmethod
@@ -82,9 +87,10 @@ class _Moment:
         return cls(clock.wall_ms() / 1000, clock.now_s())
 
     def seen(self, clock: Clock) -> float:
-        """Return the wall time.
+        """Return the wall time of this moment.
 
-        If the clock was set since, use the earlier estimate.
+        If the wall clock has been adjusted since, the old and the new clock give two
+        different times. Return the earlier of the two.
         """
         by_age_s = clock.wall_ms() / 1000 - (clock.now_s() - self.at_s)
         is_set = abs(by_age_s - self.wall_s) > CLOCK_SET_S
@@ -103,7 +109,8 @@ class SnapshotApi(Endpoints):
             for moment in (self._saved, self._unconfirmed)
         )
         return {
-            # Older alert rules use only this metric, and expect it to cover both kinds.
+            # Older alert rules use only this metric, and expect it to cover both
+            # confirmed and unconfirmed backups.
             "registry_snapshot_saved_timestamp_seconds": max(
                 confirmed_s, unconfirmed_s
             ),
@@ -160,12 +167,14 @@ class SnapshotApi(Endpoints):
                 _log.warning("Snapshot without tokens", who=who, **left_out)
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
-            response.force_close()  # This replica may stop before the end.
+            # Do not reuse the connection: this replica may stop during the download.
+            response.force_close()
             try:
                 await response.prepare(request)
                 async with asyncio.timeout(WHOLE_WITHIN_S):
                     await _send(request, response, pieces)
-                # A client that has stopped sending may have gone.
+                # A client that has closed its side of the connection may not have read
+                # the file.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 is_backup = not left_out and not self._is_refused_by(request)
                 if is_read and not will_confirm and is_backup:
@@ -205,9 +214,10 @@ class SnapshotApi(Endpoints):
         return b""
 
     async def _record(self, kind: bytes) -> None:
-        """Count a backup, and write its time to the log if that is possible now."""
+        """Record a backup's time in the metrics and, if possible, in the catalog."""
         await self._count(kind)
-        if self._context.consensus.view().is_reader:  # Alerts watch only the members.
+        # A read replica informs the members, because alerts watch only their metrics.
+        if self._context.consensus.view().is_reader:
             deadline_s = self._context.clock.now_s() + RECORD_WITHIN_S
             await self._context.members.ask(_TOPIC, kind, deadline_s=deadline_s)
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
@@ -227,7 +237,7 @@ class SnapshotApi(Endpoints):
         return () if has_token or caller_of(request).is_by_socket else ("tokens",)
 
     def _left_out(self, parts: tuple[str, ...]) -> dict[str, int]:
-        """Count the items of each of these parts that has any."""
+        """Return how many keys and tokens are withheld. Omit counts of 0."""
         counts = {
             "keys": len(self._context.keys.store.pairs),
             "tokens": len(self._context.catalog.tokens.holders),
@@ -235,7 +245,7 @@ class SnapshotApi(Endpoints):
         return {part: counts[part] for part in parts if counts[part]}
 
     def _is_refused_by(self, request: web.Request) -> bool:
-        """True if the client is an older `registry`, which cannot use the snapshot."""
+        """True if the client is a `registry` command too old for this snapshot."""
         rules = rules_of(self._context.consensus.view().written_schema)
         is_newer = rules.snapshots_outgrow_first_release
         return is_newer and request.headers.get("User-Agent") == COMMAND_AGENT
@@ -250,7 +260,7 @@ def _without(parts: tuple[str, ...], chunks: Iterable[bytes]) -> Iterable[bytes]
 async def _send(
     request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]
 ) -> None:
-    """Send all pieces. Raises TimeoutError, a refusal, or an error of I/O."""
+    """Send all pieces. Raises TimeoutError, an I/O error, or a permission error."""
     while True:
         async with asyncio.timeout(PIECE_WITHIN_S):
             piece = await anext(pieces, b"")

@@ -1,7 +1,7 @@
-"""`GET /access/snapshot`, for the doctor.
+"""`GET /access/snapshot`, which `registry doctor` reads.
 
-It tells whether snapshots show secrets to more clients than those that make backups,
-and whether backups lack the keys.
+The response says whether clients other than backup jobs can download snapshots with
+secrets in them, and whether backups lack the key-value store.
 """
 
 import re
@@ -58,7 +58,7 @@ class SnapshotAccessApi(Endpoints):
 
 
 def _has_secrets(instance: Instance) -> bool:
-    """True if a check or a URL has a part that lists leave out."""
+    """True if an instance's checks or URLs have parts that we hide as secrets."""
     r = instance.registration
     checks, own = r.checks, r.check
     urls = [r.health_endpoint, *(p.path for p in (own, own and own.other) if p)]

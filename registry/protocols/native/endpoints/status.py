@@ -2,7 +2,7 @@
 
 `/health` is for liveness probes: it fails only for faults that a restart can fix.
 `/ready` is for load balancers. A replica without a quorum stays ready, because it still
-answers reads (I10).
+answers reads (invariant I10 in docs/internals/architecture.md).
 """
 
 import ipaddress
@@ -100,8 +100,8 @@ class StatusApi(Endpoints):
         if refusal is not None:
             raise refusal
         response = struct_response(Ready("ready", self._degraded(view) or UNSET))
-        # Our client library only switches to a replica that sends neither of these
-        # headers.
+        # These headers say that the replica is busy, or is behind the leader. Our
+        # client library does not switch to a replica that sends either of them.
         response.headers.update(self._context.lifetimes.headers())
         if age_ms := answer_age_ms(view):
             response.headers[AGE_HEADER] = str(age_ms)
@@ -193,7 +193,7 @@ def all_degraded(
 ) -> list[str]:
     """Return the codes of everything that is wrong with this replica.
 
-    ``problems`` are the codes of problems outside of the cluster.
+    ``problems`` holds the codes that do not come from the cluster's state in ``view``.
     """
     codes = [*degraded(view), *problems]
     if metrics.is_task_failing:

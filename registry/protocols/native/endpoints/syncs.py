@@ -1,6 +1,8 @@
-"""`/syncs`: what `registry sync` writes and reads.
+"""`/syncs`: the API that `registry sync` uses.
 
-The handlers check that the client may register the sync and each of its copies.
+A sync is a process that registers instances from another source, such as Kubernetes.
+These registrations are called copies. The handlers check that the client may register
+the sync's services.
 """
 
 import asyncio
@@ -59,7 +61,8 @@ from registry.wire.syncs import CopyRemark
 from registry.wire.versions import feature_is_off
 
 MAX_WARNINGS = 10
-# These errors concern one copy. Any other error fails the whole request.
+# These errors reject only one copy in a request. Any other error fails the whole
+# request.
 _OF_ONE = (BadRequest, CatalogFull, NotPermitted, SelfRegistered, ServiceIdTaken)
 
 
@@ -110,7 +113,10 @@ class SyncsApi(Endpoints):
         ),
     )
     async def report(self, request: web.Request) -> web.Response:
-        """Handle a sync's heartbeat. A standby process gets term 0, not an error."""
+        """Handle a sync's heartbeat.
+
+        If another process holds the sync, the sender is a standby and gets term 0.
+        """
         _permit(request)
         body = await self._context.read_explained_body(request)
         is_link = is_remote(parameters.SYNC.read(request))
@@ -279,7 +285,11 @@ class SyncsApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, UnknownService),
     )
     async def release(self, request: web.Request) -> web.Response:
-        """Release a name. This needs permission for it, and to take over the sync."""
+        """Release a reserved name.
+
+        The client needs the permission for the name, and must be allowed to run the
+        sync.
+        """
         name = parameters.NAME.read(request)
         to = options.NEW_OWNER.read(request.query) or ""
         await self._context.reach(CONSISTENT)
@@ -294,7 +304,7 @@ class SyncsApi(Endpoints):
         items: Sequence[syncs.Item],
         fence: Fence | None,
     ) -> list[CopyRemark]:
-        """Write copies, or without a fence only check them."""
+        """Write copies. If ``fence`` is None, only validate them, for a preview."""
         context, permissions = self._context, Permissions(request)
         name, deadline_s = parameters.SYNC.read(request), context.deadline_s()
         terms, peer = Terms(context.registrar.settings), request.remote or ""
@@ -307,7 +317,9 @@ class SyncsApi(Endpoints):
                 permissions.permit(copy.name)
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
-                if is_remote(name):  # A link's copy cannot clash with our instances.
+                # A link's copies have names of their own, so they cannot clash with
+                # ours.
+                if is_remote(name):
                     await context.registrar.register_copy(
                         copy, fence, deadline_s=deadline_s, user=permissions.user
                     )
@@ -344,7 +356,10 @@ class SyncsApi(Endpoints):
         return remarks
 
     async def _admit_link(self, request: web.Request, identity: str) -> None:
-        """Refuse a link that this cluster cannot have. Other syncs pass."""
+        """Raise an error if this cluster cannot accept a link to another datacenter.
+
+        For any other kind of sync, do nothing.
+        """
         context, name = self._context, parameters.SYNC.read(request)
         if not is_remote(name):
             return
@@ -417,15 +432,19 @@ class SyncsApi(Endpoints):
 def _waiting(
     request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
 ) -> CopyRemark:
-    """Return the remark about a copy that waits behind a self-registered instance.
+    """Return the response item for a copy of an instance that has registered itself.
 
-    Programs of 0.3.0 understand only the code `self_registered`. But every released
-    `registry sync` treats any code as a refusal and removes the stored copy, which then
-    could not return. So a sync gets the code only if it needs it and has no copy to
-    remove.
+    Such a copy is stored, but stays unlisted while the instance's own registration
+    exists. Current clients learn that from the field ``waiting``. Clients of release
+    0.3.0 understand only the error code `self_registered`. However, every released
+    `registry sync` treats any code as a refusal and removes its stored copy, which then
+    could not be listed again later. We therefore send the code only to old clients, and
+    to an old `registry sync` only if it has no stored copy to remove.
     """
     remark = CopyRemark(item.service_id, waiting=True)
-    if item.machine is not None:  # Version 0.4.0 added both `machine` and `waiting`.
+    # Release 0.4.0 added both `machine` and `waiting`, so this client understands
+    # `waiting`.
+    if item.machine is not None:
         return remark
     detail = "the instance has registered itself, and needs no copy"
     if not is_new and request.headers.get("User-Agent") == "registry-sync":

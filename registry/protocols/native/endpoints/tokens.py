@@ -186,7 +186,11 @@ class TokensApi(Endpoints):
     async def _read(
         self, request: web.Request, table: Table, *known: parameters.Option[Any]
     ) -> dict[str, Any]:
-        """Parse a write without caching its body, which the logs would then read."""
+        """Parse the body and options of a write.
+
+        The body is not stored on the request, because it may hold a secret, and the
+        logs would read it from there.
+        """
         rule = f"this body may have at most {MAX_IMPORT_BYTES} bytes"
         body = await self._context.read_large_body(request, MAX_IMPORT_BYTES, rule)
         sent = tokens.read(body, table, request.query, known)

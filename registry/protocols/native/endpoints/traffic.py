@@ -114,11 +114,14 @@ class TrafficApi(Endpoints):
 
 
 def _hide_remote_share(traffic: ServiceTraffic) -> None:
-    """Keep `registry canary --steps` of 0.4.0 from mistaking failover for promotion.
+    """Report a share of 0 for a version that only gets calls through a failover.
 
-    That command reports success if its version is not a canary, has a share, and is the
-    only version with instances. Commands use consistent reads only for decisions, so
-    their tables are unaffected.
+    Otherwise `registry canary --steps` of release 0.4.0 would mistake the failover for
+    a promotion. That command reports success if its version is not a canary, has a
+    share of the calls, and is the only version with instances.
+
+    This applies only to consistent reads by the `registry` command. The command uses
+    those reads only for decisions, so the tables that it prints are unaffected.
     """
     canary = traffic.canary and traffic.canary.version
     match [one for one in traffic.versions if one.instances]:
@@ -129,7 +132,10 @@ def _hide_remote_share(traffic: ServiceTraffic) -> None:
 async def traffic_answer(
     context: Context, request: web.Request, name: ServiceName, max_instances: int
 ) -> ServiceTraffic:
-    """Return a service's traffic metrics, with a consistent canary and ETag."""
+    """Return a service's traffic metrics.
+
+    The canary and the ETag in the result come from the same version of the policy.
+    """
     instances = await context.versions.last_minute.of_instances(name, max_instances)
     sees = seen_by(request)
     callers = await Dependencies(context, context.versions, sees).without_policies(name)

@@ -1,1 +1,1 @@
-"""Corrects requests that are nearly right, and says what is wrong with others."""
+"""Corrects small mistakes in requests, and explains the mistakes it cannot correct."""

@@ -1,7 +1,7 @@
 """Tells clients what is wrong with a path, and which options have no effect.
 
-Unknown options that resemble none of ours are silently ignored, because caches and
-proxies add options of their own.
+An unknown query option causes no warning unless it resembles one of our options,
+because caches and proxies add options of their own.
 """
 
 from aiohttp import web
@@ -18,7 +18,8 @@ from registry.state.catalog.views import Catalog
 from registry.support.parsing.spelling import MAX_SEARCHED
 from registry.wire.fields import invalid, unfilled
 
-# Some libraries send an empty body with a GET: {}, [] or "".
+# A GET body up to this size causes no warning. Some libraries send an empty body with a
+# GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2
 _LIST, _CONSOLE = "GET /services", "GET /"
 _DATACENTER = ("datacenter", "dc")
@@ -30,7 +31,7 @@ _HEADER = "header."
 async def advise(
     catalog: Catalog, request: web.Request, handler: Handler
 ) -> web.StreamResponse:
-    """Refuse unknown paths with advice, and warn of what will be ignored."""
+    """Refuse an unknown path with advice, and warn about ignored options and bodies."""
     unmatched = request.match_info.http_exception
     if unmatched is not None:
         raise refusal(unmatched, request.method, request.path)
@@ -48,7 +49,7 @@ async def advise(
 
 
 def needs_hints(request: PlainRequest) -> bool:
-    """True if a request would be corrected, or ``advise`` would warn of it."""
+    """True if a request needs a correction or a warning, so must skip the fast path."""
     if request.match_info.get("service_name") in NO_VALUES:
         return True
     warn_of_options(request, f"{request.method} {request.template}")
@@ -57,7 +58,10 @@ def needs_hints(request: PlainRequest) -> bool:
 
 
 def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
-    """Refuse an ignored `dc` option, rather than return local data for a link."""
+    """Refuse a `dc` option that names a linked datacenter, if this route ignores it.
+
+    Otherwise the client would get local data, and take it for the other datacenter's.
+    """
     if (operation := _operation(request)) == _CONSOLE:
         return  # The console's script reads the option.
     query, options = request.rel_url.query, BY_REQUEST.get(operation)
@@ -74,7 +78,7 @@ def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
 
 
 def _operation(request: web.Request) -> str:
-    """Return the operation that will answer, as its ``Endpoint`` names it."""
+    """Return the matched route as ``Endpoint`` writes it, such as ``GET /services``."""
     resource = request.match_info.route.resource
     method = "GET" if request.method == "HEAD" else request.method
     return "" if resource is None else f"{method} {resource.canonical}"

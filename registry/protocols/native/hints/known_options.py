@@ -1,4 +1,4 @@
-"""The options of each request in any spelling, as its ``Endpoint`` declares them."""
+"""Looks up the query options that each ``Endpoint`` declares, in any spelling."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -10,10 +10,13 @@ from registry.wire.fields import other_words
 
 
 class Options:
-    """The options of one operation, or of all."""
+    """The query options that one route accepts, or that any route accepts."""
 
     def __init__(self, taken: Iterable[object], body: object = None) -> None:
-        """``taken`` may include headers. ``body`` may be a schema."""
+        """Index the options in ``taken``, and ignore its other items, such as headers.
+
+        If ``body`` is a JSON schema, the names of its fields are indexed too.
+        """
         self.known = {o.name: o for o in taken if isinstance(o, Option)}
         prefixes = [name for name, option in self.known.items() if option.is_prefix]
         # Options with a suffix that the client chooses, such as metadata.KEY.
@@ -31,12 +34,12 @@ class Options:
         return found if found is None or found.is_prefix == ("." in option) else None
 
     def is_list(self, option: str) -> bool:
-        """Return True if the option may be there several times."""
+        """Return True if the option may appear several times in a query."""
         found = self.find(option)
         return found is not None and found.is_list
 
     def meant(self, option: str) -> str | None:
-        """Return the known option that a respelled option unambiguously means.
+        """Return the known option of which ``option`` is another spelling, or None.
 
         Libraries write lists as ``tag[]=a`` or ``tag[0]=a``, and objects as
         ``metadata[env]=a``. A link that was copied from HTML has ``&amp;`` for ``&``.

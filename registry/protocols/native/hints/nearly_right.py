@@ -19,9 +19,11 @@ from registry.http.warnings import warn
 from registry.protocols.native.hints.known_options import ALL
 from registry.protocols.native.hints.wrong_paths import WITHOUT_CONTENDER
 
-# The page's links are relative, so it must have only one address.
+# The trailing slash of this path is not corrected. The page's links are relative, so
+# they would break at this address.
 _PAGE = "/docs/"
-# With a trailing slash, a name may be missing, as in a script with an empty variable.
+# These paths cause a warning: the client may have meant to append a name, as in a
+# script with an empty variable.
 _LISTS = ("/services/", "/locks/")
 _BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
 
@@ -44,7 +46,9 @@ def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
     path = url.raw_path
     right_path = _trimmed_path(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
     if request.method not in READS and WITHOUT_CONTENDER.fullmatch(url.path):
-        return request  # Without its slash, a release would break the lock.
+        # Keep the slash. Without it, a lock release with an empty id would become the
+        # request that breaks the lock.
+        return request
     renamed = _renamed(url.query) if url.raw_query_string else None
     if right_path == path and renamed is None:
         return request
@@ -66,7 +70,7 @@ def is_right(url: URL) -> bool:
 def _trimmed_path(path: str) -> str:
     """Return the path without a slash, blanks and line breaks at its end.
 
-    A line break is there if a script has read the name from a file or a command.
+    Line breaks occur when a script has read the name from a file or a command.
     """
     if path == _PAGE or path.endswith("//"):
         return path
@@ -102,13 +106,15 @@ def _renamed(
 async def leave_out_wrong_values(
     request: web.Request, handler: Handler
 ) -> web.StreamResponse:
-    """Drop respelled options whose values are invalid, and handle the request again.
+    """Drop misspelled options whose values are invalid, and handle the request again.
 
-    Earlier versions ignored these options, so an invalid value must not fail a request
-    that they accepted. Retrying is safe, as handlers check all values before they act.
+    These are the options whose names ``corrected`` has changed. Earlier releases
+    ignored them, so an invalid value must not fail a request that used to succeed.
+    Retrying is safe, because handlers validate all values before they act.
 
-    This runs before the guard, which must authorize the request as it is finally
-    handled: without its ``service``, a request is about all services.
+    This middleware runs before the permission check, which must see the request as it
+    is finally handled. For example, if ``service`` is dropped, the request is about all
+    services.
     """
     respelled = request.get(_RESPELLED)
     while respelled:

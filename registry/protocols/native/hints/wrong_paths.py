@@ -10,10 +10,10 @@ from registry.protocols.native.api import ENDPOINTS
 from registry.support.parsing.spelling import Names
 from registry.wire.fields import invalid
 
-# None of our paths has more segments.
+# The most segments that any of our paths has. Longer paths get no suggestion.
 MAX_SEGMENTS = 8
 _DOCS = "GET /docs lists the paths of this API"
-# The path of a lock's contender, from a script whose variable for the id is empty.
+# Matches `/locks/NAME/ID` with an empty id, as sent by a script with an unset variable.
 WITHOUT_CONTENDER = re.compile(r"/locks/[^/]+/")
 
 # Common wrong guesses, by method and first path segment, and the correct request.
@@ -27,7 +27,8 @@ _INSTEAD = {
     ("DELETE", "instances"): _DEREGISTER,
     ("DELETE", "register"): _DEREGISTER,
 }
-# Longer paths with these beginnings mean something else, such as a policy.
+# `_INSTEAD` applies only to paths with at most this many segments. Longer paths are
+# about something else, such as a policy.
 _INSTEAD_SEGMENTS = 2
 
 
@@ -59,7 +60,7 @@ _FIRST = Names(route.segments[0] for route in _ROUTES if route.segments[0])
 
 
 def refusal(unmatched: web.HTTPException, method: str, path: str) -> RegistryError:
-    """Return the error for a request that no route takes."""
+    """Return the error for a request that matches no route."""
     method = "GET" if method == "HEAD" else method
     segments = [s for s in path.split("/") if s][: MAX_SEGMENTS + 1]
     if isinstance(unmatched, web.HTTPMethodNotAllowed):
@@ -95,9 +96,9 @@ def _instead(method: str, segments: list[str]) -> str | None:
 
 
 def _request_at(segments: list[str], method: str = "") -> str | None:
-    """Return the request that matches a path, or None unless exactly one matches.
+    """Return the only route that matches a path, or None if not exactly one does.
 
-    ``{`` stands for a name that is missing.
+    A segment ``{`` in ``segments`` stands for a name that the client left out.
     """
     found = [
         r.request for r in _ROUTES if method in ("", r.method) and _matches(segments, r)
@@ -106,10 +107,10 @@ def _request_at(segments: list[str], method: str = "") -> str | None:
 
 
 def _meant(method: str, segments: list[str]) -> str | None:
-    """Return the request that was probably meant.
+    """Return the route that the client probably meant.
 
-    The path may have another spelling, or something in front of it: ``/v1``, or the
-    prefix of a proxy. Its last part may also be missing.
+    The path may be misspelled, or have an extra prefix such as ``/v1`` or a proxy's
+    prefix. Its last segment may also be missing.
     """
     if not 1 <= len(segments) <= MAX_SEGMENTS:
         return None

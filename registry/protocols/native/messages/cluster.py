@@ -32,7 +32,7 @@ def cluster_answer(
     locks: LockUsage | None = None,
     datacenter: str = "",
 ) -> Cluster:
-    """Describe the cluster. ``degraded`` has the codes of this replica."""
+    """Describe the cluster. ``degraded`` holds this replica's problem codes."""
     own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
     answer = Cluster(
         node_id=view.node_id,
@@ -81,7 +81,11 @@ def cluster_answer(
 
 
 def _readers(view: ClusterView, vitals: Vitals) -> list[MemberView]:
-    """Return the read replicas. If this is one, its own state beats its feeder's."""
+    """Return the read replicas.
+
+    If this replica is a read replica, it is described by its own state instead of by
+    what its feeder reports.
+    """
     found = {one.node_id: one for one in view.readers}
     if view.is_reader:
         unseen = MemberView(view.node_id, "", False, None, None, votes=False)

@@ -10,8 +10,9 @@ from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.support.wording.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
-# This is separate from the replica's age header, which makes clients switch replicas.
-# Switching would not help here, as all replicas have the same copies.
+# The age of the data copied from another datacenter. It is separate from the replica's
+# age header, which makes clients switch replicas. Switching would not help here,
+# because all replicas have the same copies.
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
 LINK_HEADERS = (DATACENTER_HEADER, LINK_AGE_HEADER)
 MAX_NAMED = 5
@@ -26,7 +27,10 @@ def link_headers(context: Context, name: str) -> dict[str, str]:
 
 
 def oldest_link(context: Context, datacenters: Iterable[str]) -> dict[str, str]:
-    """Return the header with the age of the oldest copies, unless all are current."""
+    """Return a header with the age of the most outdated of these datacenters' links.
+
+    Return no header if all links are current.
+    """
     catalog, now_ms = context.catalog, context.clock.wall_ms()
     ages = (link_age_ms(catalog, there, now_ms) for there in datacenters)
     age_ms = max(ages, default=0)
@@ -39,7 +43,10 @@ def asked_for(
     names: Iterable[str] | None = None,
     datacenters: frozenset[str] = frozenset(),
 ) -> list[str]:
-    """Return the linked datacenters that a read names, and warn of all others."""
+    """Return the linked datacenters that a read names.
+
+    Warn about each named datacenter that has no link.
+    """
     catalog = context.catalog
     named = datacenters.union(filter(None, map(datacenter_of, names or ())))
     if not named:

@@ -1,6 +1,7 @@
 """Builds the wire types of registrations and machines, in full detail for operators.
 
-Only these forms have the bodies of failed checks. Lists and events never do.
+Only these detailed responses include the response bodies of failed health checks. Lists
+and events never do.
 """
 
 from collections.abc import Iterator
@@ -30,9 +31,10 @@ MAX_ON_MACHINE = 1_000
 
 
 def registered_as(service_id: str, why: Why) -> Instance | None:
-    """Return an instance with the fields of the registration that has this id.
+    """Return the instance as one of its registrations describes it.
 
-    Only status and cause belong to the instance.
+    Several registrations can share one instance. The result has the fields of the
+    registration with this id, and the status and cause of the shared instance.
     """
     catalog = why.catalog
     instance, lease = catalog.instance(service_id), catalog.lease(service_id)
@@ -58,7 +60,8 @@ def explained[E: Explained](
         **instance_fields(instance) | more,
         **cause_fields(instance.cause, instance.status),
         service_name=r.name,
-        # The time is 0 if an older version has written the instance.
+        # The time is 0 if an older release, which did not record it, wrote the
+        # instance.
         since=time_of(instance.since_ms) if instance.since_ms else UNSET,
         registrations=instance.registrations,
         client_id=why.client_id(r.service_id) or UNSET,
@@ -124,7 +127,8 @@ def machine_with_instances(machine: Machine, why: Why) -> wire.MachineWithInstan
 
 def _checks(record: Record, why: Why) -> Iterator[wire.MachineCheck]:
     r = record.shown.registration
-    # A probe's body may reveal any service that the record's writer may register.
+    # Show a probe's response body only to a client that may see all the record's
+    # services, because the body could be from any of them.
     probes = map(asdict, probes_of(r, why, with_bodies=record.is_whole))
     by_id = {probe.pop("check_id"): probe for probe in probes}
     for check, result in zip(r.checks, record.shown.results, strict=True):

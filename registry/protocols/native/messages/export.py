@@ -33,7 +33,8 @@ from registry.wire.syncs import ExportedAddress, ExportedInstance
 WAIT_S = 5.0
 _CURSOR = text(2_048)
 _CUT_OFF = "cut off by its circuit breaker"
-# The claims on the name of the service itself.
+# The kinds of name claim (see `name_claims`) that concern the service's name, not one
+# of its tags.
 _OF_NAME = frozenset((SPELLING, WHOLE, WITH_PORT))
 
 
@@ -71,9 +72,10 @@ def cursor_text(cursor: Cursor) -> str:
 
 
 class AddressRenderer:
-    """Renders addresses.
+    """Serializes the instances at an address for `GET /export`.
 
-    It caches the last split, as they arrive grouped by service.
+    It caches the traffic split of the last service, because addresses arrive grouped by
+    service.
     """
 
     def __init__(self, catalog: Catalog) -> None:
@@ -85,7 +87,8 @@ class AddressRenderer:
         catalog, name = self._catalog, key[0]
         if (policy := catalog.policies.in_force(name)) is not self._policy:
             self._policy, self._split = policy, ordinary_split(policy.routes)
-        # Ignore our failover, or two datacenters could switch each other forever.
+        # Compute this without regard to our own failover. Otherwise two datacenters
+        # could keep triggering each other's failover.
         is_panic = catalog.is_all_ejected(name)
         instances = catalog.instances_at(key)
         found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
@@ -95,7 +98,11 @@ class AddressRenderer:
 def _instance(
     instance: Instance, split: Split, *, is_panic: bool
 ) -> ExportedInstance | None:
-    """Leave out blocked instances and tags, since nothing would block their copies."""
+    """Convert an instance for the export. Return None if it is not exported.
+
+    Instances and tags that are blocked, because another service had the name first, are
+    left out. In the other datacenter, nothing would block their copies.
+    """
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}
     if r.datacenter or barred & _OF_NAME:
@@ -120,7 +127,8 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
     body = {"name": name, "host": r.host, "port": r.port, "weight": r.weight}
     metadata = r.metadata
     if implied := implied_metadata(r):
-        # Skip the implied keys if they exceed the limits, or the copy would be refused.
+        # Leave out the implied metadata if adding it would exceed the limits, because
+        # the other datacenter would then refuse the copy.
         with suppress(InvalidField):
             metadata = by_our_rule("metadata", {**implied, **metadata}, "metadata")
     more = {"tags": tags, "metadata": metadata, **labels_of(r)}

@@ -69,7 +69,7 @@ def _note(value: object, field: str, reading: Explained) -> str:
     return _NOTE.check(value, field, reading)
 
 
-# These checks warn instead of raising.
+# The validators of these fields warn instead of raising.
 _FIELDS: Table = (
     Field(
         "check",
@@ -96,7 +96,8 @@ async def read_status_report(
 ) -> StatusReport | None:
     """Read the optional body of a heartbeat.
 
-    A wrong body only causes a warning: the service is alive, whatever it sends.
+    An invalid body only causes a warning, because any heartbeat shows that the service
+    is alive.
     """
     try:
         body = await context.read_explained_body(request)

@@ -90,7 +90,10 @@ class LockRequest(NamedTuple):
 
 
 def fence_to_break(query: Query) -> int:
-    """Return the fence. It is required, so a release without an id breaks no lock."""
+    """Return the option ``fence``, which names the grant of the lock to break.
+
+    It is required, so that a release whose path lacks the id cannot break the lock.
+    """
     if (fence := FENCE.read(query)) is None:
         rule = "name the grant to break. To release a lock, add your id to the path"
         raise invalid("fence", f"is missing: {rule}")
@@ -107,14 +110,20 @@ def candidate_address(query: Query) -> str:
 
 
 def check_renewal(query: Query, body: bytes) -> None:
-    """Refuse terms in a renewal, or the client would rely on a TTL it did not get."""
+    """Refuse a renewal that tries to set fields such as the TTL.
+
+    If we ignored the fields, the client would rely on a TTL that it did not get.
+    """
     if sent := _misplaced(query) or next(iter(optional_object(body)), ""):
         rule = "is no part of a renewal: a lock keeps the terms of its PUT"
         raise invalid(sent[:MAX_SHOWN_CHARS], rule)
 
 
 def _misplaced(query: Query) -> str:
-    """Return a query option that belongs in the body. Others may come from proxies."""
+    """Return the first query option that belongs in the body, or "".
+
+    Other unknown options are tolerated, because proxies may add them.
+    """
     options = islice(query, MAX_SEARCHED)
     meant = (o for o in options if _NAMES.meant(o) or o.lower().startswith("ttl"))
     return next(meant, "")[:MAX_SHOWN_CHARS]

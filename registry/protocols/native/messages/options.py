@@ -1,9 +1,9 @@
-"""The options of reads: their tables, and what they mean together.
+"""Declares and parses the query options of reads.
 
 A known option with an invalid value is refused, and so is a repeated option that can
-have only one value. Ignoring it would return something other than what the client asked
-for. For unknown options see `registry/protocols/native/hints/advice.py`; for those of
-picks, `route_options.py`.
+have only one value. If we ignored such an option, the response would not be what the
+client asked for. For unknown options, see `registry/protocols/native/hints/advice.py`.
+For the options of picks, see `route_options.py`.
 """
 
 import re
@@ -58,7 +58,7 @@ from registry.wire.outages import MAX_OUTAGES
 from registry.wire.states import MAX_STATES
 from registry.wire.traffic import MAX_INSTANCES
 
-# The entries in one page: the maximum, and the default for services and breakers.
+# The most entries on one page. It is also the default for services and breakers.
 MAX_PAGE = 1_000
 # The default limits of ``GET /refusals`` and ``GET /history``.
 SHOWN_REFUSALS = 100
@@ -68,10 +68,11 @@ SHOWN_REGISTRATIONS = 100
 
 DEFAULT_WAIT_S = 30.0
 MAX_WAIT_S = 600.0
-# Services that one stream of events can name.
+# The most services that one stream of events can name.
 MAX_WATCHED = 100
 MAX_CURSOR_CHARS = 1_024
-# How many instances to sample for metadata keys that an unknown option may mean.
+# An unknown option may be a metadata key without its prefix. To find out, we look at
+# the metadata of this many instances.
 MAX_SAMPLED = 10
 
 _FLAG = FLAG.saying("must be true or false (also 1/0, yes/no, on/off)")
@@ -119,11 +120,15 @@ def _sorted_set(given: list[object], *_: object) -> tuple[Any, ...]:
 
 
 def _only_one(given: list[str], *_: object) -> str | None:
-    """Return the value, or None for several. Earlier versions did not refuse those."""
+    """Return the only value, or None if the option was given several times.
+
+    Repeating the option is not an error, because earlier releases accepted that.
+    """
     return (given[0] or None) if len(given) == 1 else None
 
 
-# Unlike picks, lists do not refuse a filter that is too long: it matches nothing.
+# A filter value that is too long is not an error here, although it is for picks. It
+# just matches nothing.
 FILTERS: tuple[Option[Any], ...] = (
     Option(
         "status",
@@ -169,7 +174,10 @@ def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
 def warn_of_ignored_filters(
     query: Query, instances: Sequence[Instance], warn: Warn
 ) -> None:
-    """Warn of ``env=prod`` where ``metadata.env=prod`` would filter, and so on."""
+    """Warn about filters that have no effect.
+
+    An example is ``env=prod`` where the client meant ``metadata.env=prod``.
+    """
     for name in _SINGLE_FILTERS:
         if len(query.getall(name, ())) > 1:
             warn(f"{name} was given more than once, so it does not filter")
@@ -230,7 +238,7 @@ def blocking_options(url: URL) -> Blocking | None:
 
 _NEXT = "The `next` of the previous page"
 LIMIT = Option("limit", whole(1, MAX_PAGE), "The largest number of entries")
-# A remote name or id also has an @, and a datacenter of up to 63 characters.
+# The extra 64 characters are for the suffix `@DATACENTER` of a remote name or id.
 PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH + 64), _NEXT), LIMIT)
 
 
@@ -336,7 +344,10 @@ PERMITTED = Option(
 
 
 def _datacenters(given: list[str], field: str, _: object) -> frozenset[str]:
-    """Parse datacenter names. Unknown ones pass, as earlier versions ignored them."""
+    """Parse datacenter names.
+
+    Unknown names are accepted, because earlier releases ignored this option.
+    """
     parts = (part.strip().lower() for value in given for part in value.split(","))
     names = frozenset(filter(None, parts))
     if len(names) > MAX_WATCHED:
@@ -358,7 +369,10 @@ OF_ALL = (DATACENTERS, PERMITTED)
 def datacenters(
     query: Query, warn: Warn, names: Collection[str] | None = None
 ) -> frozenset[str]:
-    """Return the extra datacenters for a list of all services, if not by ``names``."""
+    """Return the linked datacenters to add to a list of all services.
+
+    If the request names services in ``names``, the option has no effect.
+    """
     found = DATACENTERS.read(query) or frozenset()
     if found and names is not None:
         warn("datacenter has no effect with service: write service=NAME@DATACENTER")
@@ -416,9 +430,9 @@ def follows_policies(headers: Mapping[str, str]) -> bool:
 def last_event_id(headers: Mapping[str, str], url: URL) -> str:
     """Return the id of the last event that the client has seen, or "".
 
-    A web page that opens a stream cannot set the header, so there is an option, too.
-    When the browser reconnects it repeats the option and sets the header, which is then
-    the newer one.
+    A web page that opens a stream cannot set the header, so it can send the id as a
+    query option. When the browser reconnects, it repeats the old option and also sets
+    the header. The header has the newer id, so it wins.
     """
     option = _LAST_ID.read(url.query)
     last_id = headers.get(_LAST_ID_HEADER.name) or option or ""
@@ -436,7 +450,7 @@ def _question(given: list[str], field: str, _: object) -> str:
             f"must be given once, with 1 to {MAX_QUERY_CHARS} characters: a service, a "
             "service_id, a host or host:port",
         )
-    # In a URL only the address counts.
+    # If the query is a URL, keep only its host and port.
     _, scheme_end, rest = asked.partition("://")
     return re.split("[/?#]", rest)[0].rpartition("@")[2] if scheme_end else asked
 
@@ -529,6 +543,6 @@ LEADER = Option(
 
 
 def crashed(query: Query, warn: Warn) -> str:
-    """Return the cause of a program's crash, shortened for storage. Never refuses."""
+    """Return the cause of a program's crash, truncated if necessary. Never raises."""
     sent = CRASHED.read(query) or ""
     return kept_ends(sent, CRASHED.name, limits.MAX_REASON_LENGTH, warn)

@@ -1,7 +1,8 @@
-"""The bodies of operators' orders: drains, breakers, expectations, canaries, undo.
+"""Parses the bodies of operators' requests, such as drains and canary steps.
 
-Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also takes the
-other name.
+The others are breaker actions, expectations and the undo of a policy. The time limit is
+called ``seconds`` for a drain, and ``limit_seconds`` for a breaker. Both requests also
+accept the other name.
 """
 
 from registry.discovery.registration.drains import DrainRequest
@@ -30,13 +31,13 @@ from registry.wire.fields import (
 from registry.wire.traffic import MAX_PCT, MIN_PCT
 
 MIN_SECONDS = 1.0
-# Thirty days.
+# The longest time limit of a drain: thirty days.
 MAX_DRAIN_SECONDS = 2_592_000.0
-# Seven days, in case the operator forgets the order.
+# The longest time limit for forcing a breaker open or closed: seven days.
 MAX_BREAKER_SECONDS = 604_800.0
 
-# Other names that people try for the time limit. An order without a limit lasts
-# forever.
+# Wrong names that people try for the time limit. They get a hint, because without a
+# limit, a drain or a forced breaker lasts forever.
 _TIME_LIMITS = (
     "duration",
     "expires_in",
@@ -134,7 +135,7 @@ def maintenance(body: bytes, warn: Warn = ignore) -> str:
 
 
 def breaker(action: BreakerAction, body: bytes, warn: Warn = ignore) -> Order:
-    """Parse the body of an order to a breaker. Only a reset needs no body."""
+    """Parse the body of a breaker action. Every action but a reset needs a reason."""
     reading = _reading(body, _KNOWN_OF_BREAKER, warn)
     reason = reading.values([_REASON]).get("reason", "")
     if action is BreakerAction.RESET:
@@ -173,7 +174,11 @@ def rollback(body: bytes, warn: Warn = ignore) -> tuple[str | None, bool]:
 
 
 def policy_undo(body: bytes, warn: Warn = ignore) -> tuple[int, int | None]:
-    """Parse the body of an undo; return the wanted position, and the newest one."""
+    """Parse the body of an undo.
+
+    Return the position of the policy to restore, and the position that the client
+    believes to be the newest.
+    """
     sent, _ = _KNOWN_OF_UNDO.renamed(optional_object(body), warn)
     found = Reading(sent).values(_POLICY_UNDO)
     return found["to"], found.get("position")

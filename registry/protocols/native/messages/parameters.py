@@ -40,14 +40,14 @@ from registry.wire.leaks import PurgeKind
 
 Query = MultiMapping[str]
 
-# An ``if_empty`` that many options share.
+# A common value for ``Option.if_empty``.
 IGNORED = "it was ignored"
 # What programs write for a variable without a value.
 NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
 
 class Header[Value](Field[Value]):
-    """A header of a request. Its handler reads it."""
+    """Documents a request header. The handler reads the header itself."""
 
 
 class InPath[Value](Field[Value]):
@@ -60,19 +60,22 @@ class InPath[Value](Field[Value]):
 
 @dataclass(frozen=True, kw_only=True)
 class Option[Value](Field[Value]):
-    """An option in a query. The type in its schema says how it is written.
+    """A query option. The type in its schema decides how it appears in a URL.
 
     boolean   ``name=false``, or just ``name`` for true
-    array     ``name=a&name=b``; the check gets the list, even an empty one
-    object    ``name.KEY=VALUE``; the check gets the list of pairs, even an empty one
+    array     ``name=a&name=b``; the validator gets the list, even if it is empty
+    object    ``name.KEY=VALUE``; the validator gets the list of pairs, even if empty
     others    ``name=VALUE``, at most once
     """
 
-    # Its key in the result of ``values``, and its name in a body. Defaults to ``name``.
+    # The option's key in the result of ``values``, and its name in a JSON body.
+    # Defaults to ``name``.
     key: str = ""
-    # The effect of an empty value, for a warning: a shell variable may be unset.
+    # If set, an empty value causes a warning with this text, which says what effect the
+    # value has. Empty values often come from unset shell variables.
     if_empty: str = ""
-    # The check gets the list of all values, although the schema allows only one.
+    # If true, the option may be repeated although its schema allows only one value. The
+    # validator then gets the list of all values.
     may_repeat: bool = False
 
     @property
@@ -82,7 +85,7 @@ class Option[Value](Field[Value]):
 
     @property
     def is_list(self) -> bool:
-        """True if the documented form has this option several times."""
+        """True if the option's schema allows it to appear several times."""
         return self.kind.schema["type"] in ("array", "object")
 
     def sent(self, query: Query) -> object:
@@ -112,7 +115,7 @@ class Option[Value](Field[Value]):
 
 
 def values(table: Iterable[Option[Any]], query: Query) -> dict[str, Any]:
-    """Check these options in their order. Return the values of those that are there."""
+    """Validate these options in order, and return the values of those present."""
     return {
         option.key or option.name: value
         for option in table
@@ -121,7 +124,7 @@ def values(table: Iterable[Option[Any]], query: Query) -> dict[str, Any]:
 
 
 def _service_id(pattern: re.Pattern[str], part: str, *_: object) -> ServiceId:
-    """Validate an id. A malformed id is reported as unknown, like any other."""
+    """Validate an id. A malformed id gets the same error as an unknown id."""
     if pattern.fullmatch(part) is None:
         raise UnknownServiceId("no registration can have that id")
     return ServiceId(part)
@@ -149,7 +152,8 @@ def _lock(part: str, field: str, _: object) -> str:
 
 
 def _contender(part: str, field: str, _: object) -> str:
-    # All contenders with this mistake would share one id, and so all hold the lock.
+    # Refuse ids such as "null". All contenders with this mistake would share one id,
+    # and would all hold the lock at once.
     if part in NO_VALUES:
         raise invalid(field, f"is {part}: a variable has no value")
     return _PLAIN_ID.check(part, field, None)
@@ -160,7 +164,7 @@ _PLAIN_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 NAME = InPath(
     "service_name", Kind(_own_name, SERVICE.schema), "The name of the service"
 )
-# Reads also take the name of a remote service.
+# Reads also accept the name of another datacenter's service.
 ANY_NAME = InPath(
     "service_name",
     cast(Kind[ServiceName], ANY_SERVICE),
@@ -214,7 +218,7 @@ ACTION = InPath("action", one_of(BreakerAction), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
 )
-# These two are looked up without a check.
+# These two are only for the documentation. Their handlers do not validate the values.
 _INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host:port`")
 _FILE = InPath("file", text(63, 1), "A file that the page names")
 PATH = {

@@ -1,6 +1,7 @@
 """`?permitted` limits a list of all services to those that the client may discover.
 
-A client must opt in, or it would conclude that the missing services are gone.
+A client must ask for this explicitly. A client that expected the full list would
+conclude that the missing services are gone.
 """
 
 from registry.http.access.grants import EVERY, Permission
@@ -13,7 +14,8 @@ from registry.support.names.parts import Part
 def part_of(request: Request) -> Part | None:
     """Return the services that a list may show; None if the client gets them all.
 
-    Raises NotPermitted if it may discover nothing, as an empty list would look healthy.
+    Raises NotPermitted if the client may discover no service, because an empty list
+    would suggest that nothing is wrong.
     """
     grant = judged_grant(request)
     patterns = grant.patterns(Permission.DISCOVER) if grant else ()

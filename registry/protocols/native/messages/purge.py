@@ -36,7 +36,10 @@ class PurgeRequest:
 
 
 def wanted(request: Request) -> PurgeRequest:
-    """Parse a purge. Raises InvalidField, also for a pattern that matches all."""
+    """Parse the options of a purge. Raises InvalidField.
+
+    A pattern that matches everything is refused.
+    """
     kind, query = parameters.PURGE_KIND.read(request), request.query
     if (match := MATCH.read(query) or "") in ("", "*"):
         raise invalid(MATCH.name, "must be a name, or a prefix that is not empty and *")

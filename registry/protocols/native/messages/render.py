@@ -49,7 +49,7 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
         fields["tags"] = registration.tags
         if instance.is_elected:
             fields["elected"] = True
-    if registration.zone:  # Released versions send this field before the weight.
+    if registration.zone:  # Keep `zone` before `weight`, as in earlier releases.
         fields["zone"] = registration.zone
     fields["weight"] = registration.weight
     fields |= labels_of(registration)
@@ -104,7 +104,8 @@ def cause_fields(cause: str, status: str = "") -> dict[str, Any]:
     ``status`` is the status that the cause has led to.
     """
     kind = kind_of(cause)
-    # A drain with the reason "time limit reached" has the same text as a drain's end.
+    # `kind_of` goes by the text, and a drain whose reason is "time limit reached" has
+    # the same text as the end of a drain. The status tells the two apart.
     if kind is CauseKind.UNDRAINED and status == Status.DRAINING:
         kind = CauseKind.DRAINED
     return {"cause": cause, "cause_kind": kind}

@@ -1,7 +1,7 @@
 """Parses the body of ``POST /report``.
 
-It is one object, a list, ``{"reports": [...]}``, or one object per line (NDJSON). Each
-object reports one call (``outcome``) or several (``ok``, ``error``, ``timeout``,
+The body is one object, a list, ``{"reports": [...]}``, or one object per line (NDJSON).
+Each object reports one call (``outcome``) or several (``ok``, ``error``, ``timeout``,
 ``connect_error``, and so on). Unknown fields are ignored. Null, an empty text and 0
 mean absent, since serializers write them for fields that are not set.
 """
@@ -48,19 +48,21 @@ from registry.wire.fields import (
 
 MAX_REPORTS = 1_000
 MAX_PICK_LENGTH = 512
-# The length of ``host:port``; a service_id is shorter.
+# The maximum length of ``host:port``. A service_id is always shorter.
 MAX_INSTANCE_LENGTH = limits.MAX_HOST_LENGTH + 6
 # The most calls that one report may count for each outcome.
 MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS, MAX_DEFERRED_MS = 3_600_000, 60_000
 MAX_SAMPLE = 100
-# One for each group of routing keys, and one for the calls without a key.
+# The most items in `first_tries`: one for each group of routing keys, and one for the
+# calls without a key.
 MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
-# Version 0.5.0 ignored the last four in the report of one call, so they stay allowed.
+# The fields that mark a report of several calls. The report of a single call may have
+# the last four, but none of `COUNTED`, because release 0.5.0 ignored those four there.
 _COUNTED = frozenset((*COUNTED, "given_up", "hung", "overdue", "waiting"))
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
@@ -71,7 +73,7 @@ _LATENCY = number(0, MAX_LATENCY_MS)
 
 
 def _word(max_length: int) -> Kind[str]:
-    """Return the kind of a text that is not empty. Blanks around it are removed."""
+    """Return a validator for a non-empty text. It strips surrounding whitespace."""
 
     def check(value: object, field: str, _: object) -> str:
         word = printable(value, field, max_length).strip()
@@ -114,7 +116,8 @@ def _first_tries(value: object, field: str, _: object) -> list[Tries]:
     return found
 
 
-# Not ``latencies_ms``: version 0.2.0 would warn that it is a typo of latency_ms.
+# This field is not called ``latencies_ms``, because replicas of release 0.2.0 would
+# warn that this is a typo of ``latency_ms``.
 _SAMPLE = Field(
     "sample_ms",
     Kind(_sample, list_schema(_LATENCY.schema, MAX_SAMPLE)),
@@ -159,7 +162,8 @@ _BY_NAME: Table = (
 )
 _BY_PICK: Table = (
     Field("pick", _word(MAX_PICK_LENGTH)),
-    # Other replicas do not know the pick, so they need the names, too.
+    # Only the replica that made a pick knows it. Other replicas need the service and
+    # the instance too.
     *(replace(field, is_required=False, unset=_EMPTY) for field in _BY_NAME),
 )
 # How the calls ended. A report uses either _ONE_CALL or _MANY_CALLS.
@@ -189,7 +193,8 @@ _MANY_CALLS: Table = (
     ),
     Field("waiting", _COUNT, "All overdue calls that still wait; send it every 5 s"),
     Field("longest_ms", _LATENCY, "The longest wait of a call that has ended"),
-    # The name avoids "status", which version 0.6.0 would warn about as a typo.
+    # The name avoids the word "status", because replicas of release 0.6.0 would warn
+    # that it is a typo of `status`.
     Field(
         "failed_with",
         integer(MIN_STATUS, MAX_STATUS),
@@ -253,10 +258,10 @@ _decode_success = msgspec.json.Decoder(Success).decode
 
 
 def success(line: bytes) -> Success | None:
-    """Decode one success on a fast path, or return None to fall back to ``report``.
+    """Decode the report of one successful call on a fast path.
 
-    If the catalog has the service and the instance, ``report`` would give the same
-    result.
+    Return None for any other line, which must then go through ``report``. For an
+    instance that exists in the catalog, both ways give the same result.
     """
     try:
         sent = _decode_success(line)
@@ -324,9 +329,9 @@ def successes(body: bytes, content_type: str) -> list[Report]:
 
 
 def documents(body: bytes, content_type: str) -> list[tuple[str, object]]:
-    """Return the objects in the body, each with the prefix of its fields in errors.
+    """Return the reports in a body, each with its location for error messages.
 
-    Raises InvalidJson, or InvalidField if there are too many.
+    Raises InvalidJson, or InvalidField if there are too many reports.
     """
     if b"\0" in body or body.startswith(BOM_UTF8):
         body = decoded(body).encode()  # Splitting into lines needs UTF-8.
@@ -360,7 +365,10 @@ def _first_line_is_json(body: bytes) -> bool:
 
 
 def report(where: str, document: object, warn: Warn = ignore) -> Report:
-    """Return one report. Raises InvalidField with a name like ``reports[3].status``."""
+    """Parse one report.
+
+    Raises InvalidField, which names the field in the form ``reports[3].status``.
+    """
     if not isinstance(document, dict):
         raise invalid(where or "report", f"must be an object, not {kind_of(document)}")
     try:
@@ -403,7 +411,8 @@ def _report(sent: Fields) -> Report:
 def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Report]:
     """Yield the reports one by one. Raises like ``report``.
 
-    Only the first reports cause warnings: they show what the client gets wrong.
+    Only the first few reports can cause warnings. That is enough to show the client
+    what it gets wrong.
     """
     for place, (where, document) in enumerate(found):
         yield report(where, document, warn if place < MAX_WARNINGS else ignore)
@@ -411,8 +420,8 @@ def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Rep
 
 @lru_cache(MAX_REMEMBERED)
 def reporter_of(remote: str | None, name: str = "") -> str:
-    """Return the name of a reporter: its address, and its name as a caller.
+    """Return the name that identifies a reporting client: its address and its name.
 
-    The address is that of the connection, because a header could be forged.
+    The address is taken from the connection, because a header could be forged.
     """
     return f"{canonical_host(remote) if remote else UNKNOWN_REPORTER} {name}".rstrip()

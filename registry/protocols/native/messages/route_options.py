@@ -1,7 +1,8 @@
 """The options of a pick, in a query (GET) or as the fields of a JSON object (POST).
 
-One table serves both. A query is first turned into the fields that the JSON would have:
-`tag=` into `tags`, `metadata.k=` into `metadata`, and `attr.k=` into `attrs`.
+One table declares the options for both forms. A query is first turned into the fields
+that the JSON would have: `tag=` into `tags`, `metadata.k=` into `metadata`, and
+`attr.k=` into `attrs`.
 """
 
 from collections.abc import Mapping
@@ -53,15 +54,17 @@ MAX_PICKS = 100
 # The most instances in one request for a trial call.
 MAX_ON_TRIAL = 10
 
-# Likely mistakes in a query, and the right options. Other unknown options are ignored,
-# but a mistyped filter must not widen the choice.
+# Maps likely mistakes in a query to the correct options. These mistakes are refused,
+# although other unknown options are ignored. Ignoring a mistyped filter would pick
+# instances that the client meant to exclude.
 _WRONG_OPTIONS = {
     "tags": "tag=",
     "metadata": "metadata.KEY=",
     "attrs": "attr.NAME=",
     "attr": "attr.NAME=",
 }
-# Likely mistakes in JSON, up to their first dot, and the right fields.
+# Maps likely mistakes in a JSON body to the correct fields. Only the part of a field's
+# name before the first dot is compared.
 _WRONG_FIELDS = {"tag": "tags", "attr": "attrs", "metadata": "metadata"}
 
 
@@ -112,7 +115,7 @@ def _service(value: object, field: str, _: object) -> str:
 
 _SCALAR = {"anyOf": [{"type": t} for t in ("string", "integer", "number", "boolean")]}
 
-# Lists of instances have these filters, too.
+# `GET /services/{name}` uses the next three filters too.
 TAG: Option[Any] = Option(
     "tag",
     _texts(limits.MAX_TAGS, limits.MAX_TAG_LENGTH),
@@ -191,14 +194,16 @@ ON_TRIAL: Option[Any] = Option(
     _texts(MAX_ON_TRIAL, MAX_EXCLUDED_LENGTH),
     "Ids or addresses of the half-open instances that the client could call",
 )
-# The order in which repeated options are refused.
+# The order in which options are read from a query. If several options are repeated,
+# this decides which one the error names.
 _IN_QUERY = reordered(
     OPTIONS, "key", "zone", "version", "policy", "n", "lease_ms", "lease", "explain"
 )
 
 _SERVICE = Field("service", Kind(_service, ANY_SERVICE.schema), is_required=True)
 _FIELDS = tuple(Field(o.key or o.name, o.kind, unset=o.unset) for o in OPTIONS)
-# This keeps the order of errors: invalid metadata keys, the version, metadata values.
+# Metadata keys are validated in a separate step, so that errors come in the same order
+# as in earlier releases: metadata keys, then the version, then metadata values.
 _METADATA_KEYS = Field("metadata", _map({}, limits.MAX_METADATA_KEYS, keys_only=True))
 _CHECKED = reordered(
     _FIELDS, "policy", "lease_ms", "lease", "key", "zone", "tags", _METADATA_KEYS
@@ -283,7 +288,8 @@ def many(body: bytes, warn: Warn = ignore) -> list[PickRequest | RegistryError]:
     Raises InvalidJson, or InvalidField if the body has no list of 1 to 100 picks.
     """
     sent, _ = _KNOWN_OF_BODY.renamed(json_object(body), warn)
-    # Only the first picks cause warnings: they show what the client gets wrong.
+    # Only the first few picks can cause warnings. That is enough to show the client
+    # what it gets wrong.
     return [
         _one(pick, warn if place < MAX_WARNINGS else ignore)
         for place, pick in enumerate(_PICKS.check(sent.get("picks")))
@@ -304,5 +310,5 @@ def _one(pick: object, warn: Warn) -> PickRequest | RegistryError:
 
 
 def _pick(sent: Fields) -> PickRequest:
-    # Only a query can ask for an explanation.
+    # Ignore `explain`, which is available only with GET.
     return _request(_SERVICE.check(sent.get("service")), {**sent, "explain": None})

@@ -1,19 +1,21 @@
 """Builds the bodies of `GET /services/{name}` without blocking the event loop.
 
-A small service is rendered at once, by its ``ShortList``. A large one is rendered piece
-by piece, with pauses, from one view. So the response shows one moment, however long it
-takes. (Drains are an exception: they are looked up as each instance is rendered.)
+A small service is rendered in one step, by its ``ShortList``. A large service is
+rendered piece by piece, with pauses. All pieces come from one immutable view of the
+service, so the response shows a single moment, however long it takes. (Drains are an
+exception: they are looked up as each instance is rendered.)
 
-A large body is valid for one second and one index. The second matters for two reasons.
-Renewals do not change a service's index, so ``last_heartbeat`` would never advance. And
-the order of instances rotates every second, because old clients always take the first
-one. To make the next second's body cheap, the JSON of each instance is kept until the
-instance is replaced, which every change does.
+A large body is cached until the service's index changes, but only for the current
+second. There are two reasons for that time limit. First, heartbeats do not change a
+service's index, so ``last_heartbeat`` would never advance. Second, the order of
+instances rotates every second, because old clients always call the first instance. To
+make the next second's body cheap, we cache the JSON of each ``Instance`` object. Every
+change replaces that object, so the cached JSON is never outdated.
 
-Only lists without a filter (HEALTHY and EVERY) are cached here. Clients can invent any
-number of other filters. The fast path caches filtered lists within its own limit. Large
-filtered lists are rendered in a separate lane, so they cannot delay the list that all
-clients read.
+Only unfiltered lists (HEALTHY and EVERY) are cached here, because clients can invent
+any number of filters. The fast path caches filtered lists within its own limit. Large
+filtered lists are rendered in a separate lane of the pacer, so that they cannot delay
+the unfiltered list that all clients read.
 """
 
 import asyncio
@@ -32,34 +34,35 @@ from registry.protocols.native.messages import render
 from registry.protocols.native.messages.short_lists import MAX_INSTANCES, ShortList
 
 MAX_CACHED_BYTES = 128 * 1024 * 1024
-# The instances in one piece of a body.
+# A large body is rendered in pieces, each with this many instances.
 PIECE = MAX_INSTANCES
 # The approximate memory overhead of an instance's cached JSON.
 FRAGMENT_BYTES = 200
-# The approximate memory overhead of a cached list, including one instance that it keeps
-# alive.
+# The approximate memory overhead of a cached list. It includes one `Instance` object,
+# which the list may keep in memory after the catalog has replaced it.
 KEPT_BYTES = 1_000
 
-# JSON by the ``id()`` of its instance. The entry holds a reference to the instance, so
-# that no other object can get the same ``id()``.
+# Maps the ``id()`` of an instance to the instance and its JSON. Holding the instance
+# ensures that no other object can get the same ``id()``.
 Fragments = dict[int, tuple[Instance, bytes]]
-# A service's name, and whether every status is listed.
+# A cache key: the service's name, and whether instances of every status are listed.
 Key = tuple[str, bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """The bytes of one response, in pieces, with its index and second."""
+    """The bytes of one response, with the index and the second that it is valid for."""
 
     index: int
     at_s: int
     pieces: tuple[bytes, ...]
     size: int
-    # For a small service: the list that can also render later seconds and indexes.
+    # For a small service: the `ShortList` that made this body. It can also make the
+    # bodies for later seconds and indexes.
     short: ShortList | None = None
 
     def body_at(self, at_s: int) -> bytes | None:
-        """Return the bytes if they are of this second, and in one piece."""
+        """Return the bytes if they are valid for second ``at_s``, and in one piece."""
         return self.pieces[0] if at_s == self.at_s and len(self.pieces) == 1 else None
 
 
@@ -86,19 +89,20 @@ class ServiceBodies:
         self.rendered = 0
 
     def now_s(self) -> int:
-        """Return the second that decides the order of instances."""
+        """Return the current second, which decides how the instances are rotated."""
         return self._clock.wall_ms() // 1000
 
     def at_once(self, name: str, wanted: InstanceFilter) -> Body | None:
-        """Return the current body, or None if it is too large to build right here."""
+        """Return the current body, or None if building it would take too long."""
         key, is_plain = (name, wanted is EVERY), wanted is HEALTHY or wanted is EVERY
         index, at_s = self._catalog.service_index(name), self.now_s()
         if not self._discovery.is_known(name):
-            self._kept.drop(key)  # Clients can invent any number of names.
+            # Do not cache unknown names: clients can invent any number.
+            self._kept.drop(key)
             return _body(index, at_s, (render.service_head(name), render.SERVICE_END))
         kept = self._kept.get(key) if is_plain else None
         if isinstance(kept, _LargeList):
-            # The same second, not a later one: the clock may have been set back.
+            # Require exactly this second, because the clock may have been set back.
             if (kept.body.index, kept.body.at_s) == (index, at_s):
                 return kept.body
             if kept.body.size > JOINED_BYTES:
@@ -143,7 +147,8 @@ class ServiceBodies:
         key = (name, wanted is EVERY)
         index = self._discovery.service_index(name)
         while (task := self._under_way.get(key)) is not None:
-            # This body may be older than the call. The next body cannot be.
+            # A body that is already being built may show a state from before this call.
+            # If so, wait for the next body.
             body = await asyncio.shield(task)
             if _serves(body, index, at_s):
                 return body
@@ -154,7 +159,7 @@ class ServiceBodies:
         return await asyncio.shield(task)
 
     def _fields(self, wanted: InstanceFilter) -> render.FieldsOf:
-        """Choose the renderer.
+        """Choose the function that renders an instance.
 
         Lists of only healthy instances omit causes and drains.
         """
@@ -228,7 +233,7 @@ def _serves(body: Body, index: int, at_s: int) -> bool:
 
 
 def _compact_copy(text: bytes) -> bytes:
-    """Return a copy for the cache: orjson's own result occupies 4 KiB (measured)."""
+    """Copy orjson's result, which occupies 4 KiB of memory even if it is short."""
     return bytes(memoryview(text))
 
 

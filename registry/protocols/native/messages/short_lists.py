@@ -1,15 +1,17 @@
-"""The body of `GET /services/{name}` for a small service, in any second.
+"""Builds the body of `GET /services/{name}` for a small service.
 
 Two things change while the service's index stays the same: the order of the instances
-rotates every second, and renewals move ``last_heartbeat``. Neither needs the whole list
-to be rendered again. The JSON of the instances is kept in one text:
+rotates every second, and heartbeats update ``last_heartbeat``. Neither requires
+rendering the whole list again. We keep the JSON of all instances in one byte string,
+and the offset at which each instance ends:
 
     text     JSON 0 , JSON 1 , JSON 2 ,
     ends            9        20       31
 
-The list of any second is made of two slices of it. A renewal or a change replaces its
-instance in the catalog, so only instances with a new identity are looked at. After a
-renewal their time is overwritten, and after a change they are rendered again.
+Any rotation of the list consists of two slices of that text. A heartbeat or a change
+replaces the ``Instance`` object in the catalog, so we only look at objects that we have
+not seen before. After a heartbeat, the time is overwritten in the text. After any other
+change, the instance is rendered again.
 """
 
 from array import array
@@ -25,18 +27,21 @@ from registry.protocols.native.messages import render
 from registry.state.catalog.views import Catalog
 from registry.wire.times import time_of
 
-# The largest service that is rendered without pauses. That takes about a millisecond.
+# A service with at most this many instances is rendered without pauses, which takes
+# about a millisecond.
 MAX_INSTANCES = 250
 
-# Only the id and the host come before it, and JSON escapes any quote in those.
+# It is safe to search an instance's JSON for these bytes. Only the id and the host come
+# earlier, and JSON escapes any quote in those.
 _HEARTBEAT = b'"last_heartbeat":"'
 
 
 class ShortList:
-    """One service with one filter. It follows the catalog whenever it is read.
+    """The cached list of one service with one filter. Each read brings it up to date.
 
-    Invariant: ``_text`` shows ``_instances``, which are those wanted of the view
-    with ``_view_number`` and ``_index``.
+    Invariant: ``_text`` is the JSON of ``_instances``. Those are the instances that
+    match the filter in the service's view with the number ``_view_number`` and the
+    index ``_index``.
     """
 
     __slots__ = (
@@ -65,7 +70,8 @@ class ShortList:
     def body_at(self, at_s: int) -> bytes | None:
         """Return the body for this second, or None if the service is gone or too large.
 
-        The body includes all changes. A renewal may appear only in the next second.
+        The body includes all changes, except that a new heartbeat time may not appear
+        until the next second.
         """
         catalog, name = self._catalog, self._name
         is_outdated = catalog.view_number(name) != self._view_number and (
@@ -74,14 +80,15 @@ class ShortList:
         if is_outdated and not self._show():
             return None
         self._at_s, text, ends = at_s, self._text, self._ends
-        # The offset of this second's first instance. For instance 0, it is the end.
+        # The offset of the instance that comes first in this second. For instance 0,
+        # this is the end of the text, so the first slice below is empty.
         cut = ends[at_s % len(ends) - 1] if ends else 0
         return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
 
     def _show(self) -> bool:
-        """Update the text.
+        """Update the text from the catalog.
 
-        If the list is gone or too large, keep it and return False.
+        If the service is gone or too large, leave the text unchanged and return False.
         """
         view = self._catalog.service(self._name)
         if view is None or len(view.instances) > MAX_INSTANCES:

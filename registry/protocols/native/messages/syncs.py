@@ -61,7 +61,7 @@ _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is d
 
 
 class Item(msgspec.Struct, frozen=True):
-    """One copy of a request. Its id and its registration are not checked yet."""
+    """One instance that a sync sends. Its id and registration are not validated yet."""
 
     service_id: str
     registration: Mapping[str, object]
@@ -74,7 +74,7 @@ class Item(msgspec.Struct, frozen=True):
 
 
 def _checked_later(kind: Kind[Any]) -> Kind[object]:
-    """Return a kind that leaves the check to ``copy_of``."""
+    """Return a validator that accepts any value. ``copy_of`` validates it later."""
     return Kind(lambda value, *_: value, kind.schema)
 
 
@@ -157,7 +157,8 @@ _ITEM: Table = (
         _list_of(text(limits.MAX_HOST_LENGTH, 1), limits.MAX_MACHINE_NAMES),
         "If it runs on its sync's machine: the names and addresses of that machine",
     ),
-    # Other syncs may send anything here, as version 0.3.0 ignored these fields.
+    # The next two fields are validated only for links. Other syncs may send anything in
+    # them, because release 0.3.0 ignored these fields.
     Field("status", _checked_later(_STATUS), "For a link: the status at the source"),
     Field("annotations", _checked_later(_OBJECT), "Of a link: as in `GET /export`"),
 )
@@ -234,7 +235,11 @@ def _check_link(report: Mapping[str, Any]) -> None:
 def changes(
     body: bytes, warn: Warn = ignore
 ) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...], str]:
-    """Parse a write: the fence, the copies to put, the ids to remove, a crash cause."""
+    """Parse a request that writes copies.
+
+    Return the sync's fencing token, the copies to write, the ids to remove, and the
+    cause if the removed programs crashed.
+    """
     found = _values(body, _CHANGES, warn)
     fence = (found["term"], found["step"])
     put, remove = found.get("put", ()), found.get("remove", ())
@@ -278,9 +283,11 @@ def copy_of(
         rule = "cannot be made as it is written: see the field `checks` for other ports"
         raise invalid("check", rule)
     if sent.is_probed and not item.registration.get("initial_status"):
-        # Unlike a registration, a copy does not prove that the instance is up.
+        # Wait for the first probe. An instance that registers itself is evidently
+        # running, but an instance that a sync copies may not be.
         sent = replace(sent, initial_status=Status.STARTING)
-    if item.trouble:  # No passing check may overrule the source.
+    # The source says unhealthy. Drop the checks, so that they cannot overrule it.
+    if item.trouble:
         sent = replace(
             sent,
             health_endpoint="",
@@ -303,11 +310,15 @@ def copy_of(
 def _remote_copy_of(
     item: Item, datacenter: str, warn: Warn, terms: registration.Terms
 ) -> RegistrationRequest:
-    """Return the registration of a link's copy, from its name and id at the source."""
+    """Return the registration for an instance that a link copies.
+
+    Raises InvalidField.
+    """
     if datacenter_of(item.service_id) != datacenter:
         raise invalid("service_id", f"must end with @{datacenter}")
-    # A source can have two things that our own API refuses: Consul's port 0, and an
-    # election's tag on top of the maximum number of tags.
+    # The other datacenter can have two things that our parser refuses: port 0, from
+    # Consul's API, and the tag `leader` in addition to the maximum number of tags.
+    # Remove both for parsing, and restore them afterwards.
     body = dict(item.registration)
     if has_no_port := type(body.get("port")) is int and not body["port"]:
         body["port"] = limits.MIN_PORT

@@ -59,10 +59,11 @@ _OVERLAP = Field(
 
 
 def _rows(*names: str) -> Table:
-    """Return fields that ``entry_of`` checks later.
+    """Return table rows for these fields of a token. ``entry_of`` validates them later.
 
-    Their schemas have no defaults, which would make a generated client clear the other
-    permissions.
+    Their schemas have no defaults. With defaults, a client generated from the OpenAPI
+    document would send empty values, and so clear the permissions that it did not mean
+    to change.
     """
     schemas = ({k: v for k, v in _ENTRY[n].items() if k != "default"} for n in names)
     return [
@@ -96,7 +97,8 @@ def read(
         _refuse_unknown(query, options, "query")
         given = values(options, query)
     except InvalidField as error:
-        # If the error named a field, `nearly_right` might retry without that option.
+        # Raise the error without a field name. Otherwise `nearly_right` might drop that
+        # option and handle the request again.
         raise InvalidField(error.detail) from None
     _refuse_unknown(sent := optional_object(body), table, "body")
     return given | Reading(sent).values(table)
@@ -110,7 +112,7 @@ def _refuse_unknown(sent: Iterable[str], table: Table, place: str) -> None:
 
 
 def for_audit(sent: dict[str, Any]) -> str:
-    """Return what ``read`` has found as short JSON, without the secret."""
+    """Return the result of ``read`` as short JSON without the secret, for the audit."""
     shown = {
         field: value / 1000 if field.endswith("_seconds") else value
         for field, value in sorted(sent.items())

@@ -267,10 +267,11 @@ def _schemas(endpoints: Iterable[Endpoint]) -> dict[str, Schema]:
     _, schemas = msgspec.json.schema_components(
         [*types, HealthCounts], ref_template=TEMPLATE
     )
-    # Commands read the counts as a mapping, but generated clients know their type.
+    # Our commands decode `counts` as a plain mapping. Give it a specific schema for
+    # generated clients.
     schemas["HealthList"]["properties"]["counts"] = reference(HealthCounts.__name__)
     for schema in schemas.values():
-        del schema["title"]  # It repeats the name.
+        del schema["title"]  # The title only repeats the schema's name.
     for answer in types:
         if isinstance(answer, type):
             schemas[answer.__name__]["properties"] |= _WARNINGS
@@ -292,7 +293,7 @@ def _with_references(part: Any, schemas: dict[str, Schema]) -> Any:
 
 
 def _policy() -> Schema:
-    """Return the schema of a policy. What is read can be sent back unchanged."""
+    """Return the schema of a policy, which is the same for requests and responses."""
     header = msgspec.json.schema(PolicyHeader)["$defs"][PolicyHeader.__name__]
     schema: Schema = dict(policy_rules.SCHEMA)
     about = "Fields that are left out have their defaults. Unknown fields are refused."

@@ -1,6 +1,7 @@
 """Renders the OpenAPI document as an HTML page without scripts. No I/O.
 
-All text is escaped, so the document may one day contain text from elsewhere.
+All text is escaped, so the page stays safe even if the document ever contains untrusted
+text.
 """
 
 import html
@@ -37,7 +38,8 @@ _SIZES = (
     (" of them", "minItems", "maxItems"),
     (" of them", "minProperties", "maxProperties"),
 )
-# Larger bounds come from the types of JSON parsers, and are not shown.
+# Bounds from this value on are not shown. They only reflect the limits of integer
+# types.
 _ENDLESS = 2**62
 
 

@@ -1,10 +1,12 @@
 """Sends changes to many streams at once.
 
-A broadcast has everything that has changed since the last one began. It is rendered
-once and written to all streams that want any of it, some of them in each turn of the
-event loop. Changes that arrive during a broadcast go into the next one. So with few
-streams, each change is sent immediately. With very many, changes are batched, and no
-turn is long.
+A broadcast contains all changes since the previous broadcast began. It is rendered
+once, and written to every stream that wants any of those changes. The writes are spread
+over several iterations of the event loop. Changes that arrive during a broadcast go
+into the next broadcast.
+
+With few streams, each change is therefore sent immediately. With very many streams,
+changes are batched, and the event loop is never blocked for long.
 """
 
 import asyncio
@@ -34,19 +36,23 @@ from registry.support.names.member_list import tag_of
 from registry.support.names.remote_names import is_among
 
 KEEP_ALIVE_S = 15.0
-# How often to check for a silent leader, late links, and services that begin to fail.
+# How often to check whether the leader has gone silent, a link to another datacenter
+# has fallen behind, or calls to a service have begun to fail.
 CHECK_EVERY_S = 1.0
-# Streams are notified if the leader is silent for longer. An election takes less time.
+# Streams are notified if this replica has not heard from the leader for this long. A
+# normal election takes less time.
 SILENT_MS = 3_000
 
 _log = structlog.stdlib.get_logger()
 
 
 class Broadcast:
-    """Sends changes to the streams that are up to date. Runs while there are any.
+    """Sends changes to the streams that are up to date.
 
-    Invariant: each stream has all the events that it wants up to ``at``, or gets them
-    from the broadcast in progress.
+    Its task runs only while there is such a stream.
+
+    Invariant: each stream already has all the events that it wants up to the index
+    ``at``, or will get them from the broadcast in progress.
     """
 
     def __init__(
@@ -67,13 +73,15 @@ class Broadcast:
         self._policies = policies
         self._links = LinkAgeSender(context)
         self._members = MemberList(context)
-        # The tag of the last member list that was sent to the streams.
+        # The version tag of the last list of cluster members that was sent to the
+        # streams.
         self._members_tag = ""
-        # Each stream with a future that is done when the stream must leave.
+        # The streams in the broadcast. Each has a future that completes when the stream
+        # is removed from the broadcast.
         self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams by the service that they watch. The key None means all services.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
-        # How many streams want the services of each other datacenter.
+        # Maps each linked datacenter to the number of streams that want its services.
         self._datacenters: Counter[str] = Counter()
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
@@ -84,7 +92,10 @@ class Broadcast:
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
-        """Include a stream that has everything up to ``at``, until it must catch up."""
+        """Add a stream that has all events up to the index ``at`` to the broadcast.
+
+        Return when the stream has fallen behind, and must catch up on its own.
+        """
         if not self._present:
             self.at = stream.at
         self._has_sent_age |= stream.knows_silence
@@ -103,7 +114,7 @@ class Broadcast:
             self._leave(stream)
 
     def _leave(self, stream: Stream) -> None:
-        """Send nothing more to a stream: it must catch up first."""
+        """Remove a stream from the broadcast. It must catch up before it rejoins."""
         left = self._present.pop(stream, None)
         if left is None:
             return
@@ -165,7 +176,8 @@ class Broadcast:
         blocks: dict[object, list[Block]] = {}
         async for stream in self._lane.paced(self._wanting(with_policies)):
             if stream not in self._present or stream.at >= self.at:
-                continue  # It has left, or caught up by itself.
+                # The stream has left the broadcast, or already has these changes.
+                continue
             after = max(stream.at, began)
             if stream.wire.is_full:
                 stream.at = after
@@ -185,7 +197,10 @@ class Broadcast:
             stream.at = self.at
 
     async def _render(self, changes: list[Change]) -> tuple[Events, Events]:
-        """Return the events without and with those of policies; usually one object."""
+        """Return the events for the changes twice: without and with policy events.
+
+        If no policy has changed, both results are the same object.
+        """
         indexes: dict[str, int] = {key[0]: at for at, key in changes if is_policy(key)}
         policies = self._policies.of(indexes)
         plain = await self._source.changed(changes)
@@ -209,10 +224,13 @@ class Broadcast:
         ]
         return block_pieces(newer, self._id()) if newer else []
 
-    # -- messages without a change
+    # -- messages other than catalog changes
 
     async def _keep_alive(self) -> None:
-        """Send the present id, so that clients of a quiet service resume from it."""
+        """Send a keep-alive with the current event id.
+
+        A client of a service that rarely changes can then resume from a recent id.
+        """
         if not self._watch.has_changed(ANYTHING, self.at):
             self.at = self._discovery.index
         sign, at = keep_alive(self._id()), self.at
@@ -221,7 +239,7 @@ class Broadcast:
                 stream.write(sign)
 
     async def _send_age(self, *, again: bool) -> None:
-        """Tell streams when the leader goes silent, and when it is back (I10)."""
+        """Notify streams when the leader goes silent, and when it is back."""
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
         if not (is_silent or self._has_sent_age):
@@ -257,7 +275,11 @@ class Broadcast:
         self._has_late_links = any(stream.late_links for stream in self._present)
 
     async def _send_members(self, *, again: bool) -> None:
-        """Send a new member list. ``again`` also retries streams that were full."""
+        """Send the list of cluster members if it has changed.
+
+        With ``again``, also send it to streams that missed it because their connection
+        was full.
+        """
         if text := self._members.news_for("" if again else self._members_tag):
             self._members_tag = tag_of(text)
             following = [stream for stream in self._present if stream.members_tag]

@@ -1,19 +1,23 @@
 """Keeps each stream up to date: individually while it is behind, then by broadcast.
 
     start --catch up--> broadcast --its connection is full--> wait until it has drained
-          ^                                                                    |
-          +--------------------------------------------------------------------+
+      ^                                                                    |
+      +--------------------------------------------------------------------+
+
+Events are sent in blocks. A block holds the events that bring a client up to one index,
+which is the block's event id.
 
 Nothing is queued for a stream whose connection is full. Once the connection has
-drained, the stream gets the current state of everything that has changed since. So a
-stream needs at most the memory of its connection's buffers and of one block.
+drained, the stream gets the current state of everything that has changed meanwhile. A
+stream therefore needs at most the memory of its connection's buffers and of one block.
 
-A block shows the state at its id. Only after a ``reset`` can a service be newer than
-that: a whole list takes several turns of the event loop, and the next block repeats
-what has changed meanwhile.
+A block shows the state at its id, with one exception. After a ``reset``, sending the
+whole list takes several iterations of the event loop, so some services in the block may
+be newer than the id. The next block repeats those changes.
 
-A stream that wants policies gets all of them in its first block and with each
-``reset``, as its last replica may have been an older version that sent none.
+A stream that wants policies gets all policies in its first block and after each
+``reset``. The reason is that the client's previous replica may have run an older
+release that sent no policies.
 """
 
 import asyncio
@@ -49,12 +53,13 @@ from registry.replication.context import ReplicaContext
 START = "start"
 TOO_OLD = "too_old"
 OTHER_HISTORY = "other_history"
-# How long a client may take to read a full connection.
+# A stream is ended if its client takes longer than this to drain a full connection.
 SLOW_S = 10.0
-# A stream that has missed at most this many changes always gets them, not a whole list.
+# A stream that has missed at most this many changes always gets just those changes,
+# never the whole list again.
 FEW_CHANGES = 250
 
-# A block to send: its index, and its events in pieces.
+# A block to send: the index that it leads up to, and its events in chunks.
 Pending = tuple[int, AsyncIterator[bytes]]
 
 
@@ -70,7 +75,11 @@ class Feed:
         since_s: SinceOf = lambda _: None,
         failing: dict[str, None] | None = None,
     ) -> None:
-        """Others add newly failing services to ``failing``. The broadcast drains it."""
+        """``failing`` is a queue of services whose calls have just begun to fail.
+
+        The code that counts reported calls adds to it. The broadcast removes each
+        service, and asks its callers to send their deferred reports.
+        """
         self._watch = watch
         self._discovery = discovery
         self._source = EventSource(discovery, context.pacer, sees)
@@ -98,10 +107,11 @@ class Feed:
         return self._events + sum([stream.events for stream in self._streams])
 
     async def resume(self, last_id: str, *, deadline_s: float) -> tuple[str, int]:
-        """Return the reason for a reset ("" if none is needed) and the client's index.
+        """Decide how a reconnecting client continues after the event id ``last_id``.
 
-        Waits until this replica has reached that index. Raises InvalidField, and the
-        errors of ``Watch.confirm`` if the index cannot be confirmed now.
+        Return the reason why it needs the whole list ("" if it does not), and the index
+        in the id. Waits until this replica has reached that index. Raises InvalidField,
+        and the errors of ``Watch.confirm`` if the index cannot be confirmed now.
         """
         if not last_id:
             return START, 0
@@ -137,10 +147,14 @@ class Feed:
             self._events += stream.events
 
     async def routing(self, name: str) -> tuple[int, Sequence[bytes]]:
-        """Return the index and JSON of what a new stream would get for a service."""
+        """Return an index and the JSON body for `GET /services/{name}/routing`.
+
+        The body has the same data as a new stream would get for the service.
+        """
         found = await self._source.routed(name)
         event = await self._policies.event(name, found.policy)
-        await self._lane.pause()  # The event is long if thousands of instances start.
+        # The event is large if thousands of instances are in slow start.
+        await self._lane.pause()
         head = data_of(event).removesuffix(b"}") + b',"instances":['
         return found.index, [head, *found.instances, b"]}"]
 
@@ -152,7 +166,7 @@ class Feed:
             stream.end(STOPPING)
 
     async def _catch_up(self, stream: Stream, reset: str, is_first: bool) -> None:
-        """Send a stream what the other streams already have."""
+        """Send a stream its missed changes, until it can join the broadcast."""
         while True:
             missed = None if reset else await self._missed(stream, is_first)
             to, pieces = missed or await self._everything(stream, reset or TOO_OLD)
@@ -162,12 +176,14 @@ class Feed:
                 return
 
     async def _missed(self, stream: Stream, is_first: bool) -> Pending | None:
-        """Return the missed changes.
+        """Return a block with the changes that a stream has missed.
 
-        Return None if the changes are no longer kept, or if there are as many changes
-        as instances. Then a whole list is cheaper, as it is rendered once for all
-        streams. This handles one stream at a time, because thousands reconnect together
-        after a network failure, and each needs memory for its events.
+        Return None if the changes are no longer kept, or if there are at least as many
+        changes as instances. In that case a whole list is cheaper, because it is
+        rendered once for all streams.
+
+        Only one stream is handled at a time, because thousands reconnect together after
+        a network failure, and each needs memory for its events.
         """
         async with self._one_at_a_time:
             to = self._discovery.index
@@ -183,7 +199,7 @@ class Feed:
             elif stream.wants_policies:
                 policies = self._policies.changed(changes)
             found = await self._source.changed(changes)
-            if changes or policies:  # This may have taken milliseconds.
+            if changes or policies:  # Rendering may have taken milliseconds.
                 await self._missed_lane.pause()
 
         async def pieces() -> AsyncIterator[bytes]:
@@ -206,7 +222,7 @@ class Feed:
         self.resets += 1
         policies: PolicyMap = {}
         if stream.wants_policies:
-            await self._lane.pause()  # There may be thousands, for each stream.
+            await self._lane.pause()  # Each stream may need thousands of policies.
             policies = self._policies.wanted_by(stream)
         names = stream.names or self._discovery.names(stream.datacenters, stream.part)
 
@@ -215,7 +231,9 @@ class Feed:
             for name in sorted(names):
                 for piece in await self._source.whole(name):
                     yield piece
-            # Policies come last, so they include addresses that were vacated meanwhile.
+            # Send the policies last. A policy event lists the addresses of lost
+            # instances (`vacated`), and then includes those lost while the block was
+            # being sent.
             async for event in self._policies.events(policies, skips_defaults=True):
                 yield event
 
@@ -225,7 +243,8 @@ class Feed:
         self, stream: Stream, pieces: AsyncIterator[bytes], to: int
     ) -> None:
         """Send a block no faster than the client reads it."""
-        # The last piece is held back, as it gets the id.
+        # Always keep the latest piece unsent, because the id is appended to the last
+        # one.
         waiting: list[bytes] = []
         size = 0
         async for piece in pieces:

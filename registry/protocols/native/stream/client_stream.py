@@ -1,4 +1,4 @@
-"""One client's stream of events, and why it ends."""
+"""One client's stream of events, and the reasons why a stream can end."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,14 +9,14 @@ from registry.protocols.native.stream.event_text import Block
 from registry.support.names.parts import Part
 from registry.support.names.remote_names import is_among
 
-# The stream's lifetime is over. It is limited so that clients spread over the replicas
-# and renew their tokens.
+# The stream has reached its maximum lifetime. The limit makes clients reconnect, which
+# spreads them over the replicas and makes them present a current token.
 EXPIRED = "expired"
-# This replica stops.
+# This replica is shutting down.
 STOPPING = "stopping"
 # The client read too slowly.
 SLOW = "slow"
-# A defect in the registry.
+# An unexpected exception in the registry.
 FAILED = "failed"
 # The connection has ended, so the client does not learn this reason.
 LOST = "lost"
@@ -37,7 +37,11 @@ class Wire(Protocol):
 
 
 class Stream:
-    """A client's stream. ``wire`` has got all changes of ``names`` up to ``at``."""
+    """A client's stream of events.
+
+    All changes of the services in ``names``, up to the index ``at``, have been written
+    to ``wire``.
+    """
 
     __slots__ = (
         "_span",
@@ -65,9 +69,10 @@ class Stream:
         datacenters: frozenset[str] = frozenset(),
         part: Part | None = None,
     ) -> None:
-        """``names`` is None for all local services plus those of ``datacenters``.
+        """``names`` lists the watched services, or is None to watch all services.
 
-        ``part`` then narrows them down. ``at`` is 0 before the first event.
+        "All" means the local services plus those of ``datacenters``, limited to
+        ``part`` if that is given. ``at`` is 0 before the first event.
         """
         self.wire = wire
         self.names = names
@@ -81,7 +86,8 @@ class Stream:
         self.knows_silence = False
         # The datacenters whose links were reported to the client as stale.
         self.late_links: frozenset[str] = frozenset()
-        # The tag of the client's member list. Empty if it wants no updates of that.
+        # The version tag of the list of cluster members that the client has. Empty if
+        # the client wants no updates of that list.
         self.members_tag = ""
         # Whether the client may delay reporting its successful calls.
         self.defers = False
@@ -90,7 +96,7 @@ class Stream:
         self._span: asyncio.Timeout | None = None
 
     def wants(self, name: str) -> bool:
-        """True if a stream without ``names`` gets this service."""
+        """True if a stream that watches all services (no ``names``) gets this one."""
         part = self.part
         return is_among(name, self.datacenters) and (not part or part.has(name))
 

@@ -1,7 +1,8 @@
 """`GET /events`: a stream of changes, for clients that keep a copy of the catalog.
 
-Every replica serves it. A client that reconnects, here or elsewhere, sends the last id
-that it has seen. It gets what has changed since, or a ``reset`` and everything.
+Every replica serves the stream. A client that reconnects, to any replica, sends the
+last event id that it has seen. It then gets either the changes since that id, or a
+``reset`` event followed by the whole list.
 
 `GET /services/{name}/routing` has the data of one service's events as a single
 response.
@@ -44,16 +45,19 @@ from registry.state.catalog.outages.callers import EVERYTHING
 from registry.wire.instances import Routing
 
 LIFETIME_S = 600.0
-# The lifetime varies by this share, so that clients do not all reconnect together.
+# A stream's lifetime varies randomly by this fraction, so that clients do not all
+# reconnect together.
 SPREAD = 0.2
-# How long a client should wait before it reconnects; chosen at random for each.
+# How long a client should wait before it reconnects. Each client gets a random value
+# from this range.
 RETRY_MS = (500, 2_500)
-# The size of each buffer of a stream. The kernel's would otherwise grow to megabytes,
-# which count for a container's memory limit, but which ``may_send`` cannot see.
+# The size of a stream's two send buffers, in asyncio and in the kernel. The kernel's
+# buffer would otherwise grow to megabytes. That memory counts towards a container's
+# limit, but ``Watchers.may_send`` cannot see it.
 BUFFER_BYTES = 64 * 1024
-# A connection counts as full when this many pieces are queued for these buffers. With a
-# lower limit, a burst would drop even fast readers from the broadcast, and each would
-# have to catch up individually.
+# A connection counts as full when this many pieces are waiting for room in its send
+# buffers. With a lower limit, a burst would drop even fast readers from the broadcast,
+# and each would have to catch up individually.
 MAX_WAITING = 32
 
 
@@ -71,8 +75,8 @@ class HttpWire:
         self._protocol = request.protocol
         self._is_chunked = request.version >= HttpVersion11
         self._room = asyncio.Event()
-        # Streams share these pieces, while each buffer holds a copy. The list is empty
-        # unless writing is paused.
+        # The pieces that wait while the send buffer is full. They stay here because all
+        # streams share these objects, whereas each send buffer would hold its own copy.
         self._waiting: list[Block] = []
         self.stream: Stream | None = None
         if (transport := request.transport) and not transport.is_closing():
@@ -85,7 +89,7 @@ class HttpWire:
         return len(self._waiting) >= MAX_WAITING
 
     def write(self, block: Block, *, is_last: bool = False) -> None:
-        """See ``Wire``. The last block is sent instead of the waiting pieces."""
+        """See ``Wire``. With ``is_last``, send at once, skipping any waiting pieces."""
         if self._gate.tokens is not self._judged_by:
             self.judge()
         transport = None if self._is_refused else self._protocol.transport
@@ -136,7 +140,8 @@ class EventsApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        # All streams get the same events, so they name only what every client may know.
+        # All streams get the same events, so an event may name another service only if
+        # every client may see that service.
         self._feed = Feed(
             context,
             context.watch,
@@ -193,7 +198,8 @@ class EventsApi(Endpoints):
         judge_again(request)
         part = None if names else part_of(request)
         if not names and options.PERMITTED.read(request.query):
-            reset = reset or START  # The last stream may have had other permissions.
+            # Always start over: the client's permissions may have changed.
+            reset = reset or START
         wire = HttpWire(request, self._context.gate, self._context.watchers)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(
@@ -207,7 +213,8 @@ class EventsApi(Endpoints):
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers | part_headers(part))
             response.force_close()
-            with suppress(ConnectionError):  # The client has gone; ``lost`` has run.
+            # The client has disconnected, and ``wire.lost`` has ended the stream.
+            with suppress(ConnectionError):
                 await response.prepare(request)
             stream.write(retry(uniform(*RETRY_MS)))
             lifetime_s = self._context.gate.longest_wait_s(
@@ -216,7 +223,8 @@ class EventsApi(Endpoints):
             async with stream.lasting(lifetime_s):
                 try:
                     stream.end(await self._feed.follow(stream, reset))
-                except Exception as error:  # Too late for a problem document.
+                except Exception as error:
+                    # The response has begun, so no error response is possible.
                     unexpected(error, request.method, request.raw_path)
                     stream.end(FAILED)
             wire.write(end_event(stream.reason), is_last=True)
@@ -233,7 +241,11 @@ class EventsApi(Endpoints):
         after="GET /services/{service_name}/policy",
     )
     async def routing(self, request: web.Request) -> web.Response:
-        """Return the policy and instances. The preceding read recorded the caller."""
+        """Return a service's policy and instances.
+
+        No lookup is recorded here, because the client has read the service's list
+        before, which recorded one.
+        """
         context, name = self._context, parameters.ANY_NAME.read(request)
         wanted, deadline_s = options.consistency(request.rel_url), context.deadline_s()
         provenance = await context.discovery.reach(wanted, deadline_s=deadline_s)
@@ -250,7 +262,7 @@ class EventsApi(Endpoints):
         return {
             "Content-Type": "text/event-stream",
             "Cache-Control": "no-store",
-            "X-Accel-Buffering": "no",  # or nginx would delay events
+            "X-Accel-Buffering": "no",  # Otherwise nginx buffers the events.
             NODE_HEADER: self._context.node_id,
             **self._defaults,
             **self._context.lifetimes.headers(),

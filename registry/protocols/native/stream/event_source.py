@@ -1,8 +1,8 @@
-"""Renders instances as events, each once for all streams.
+"""Renders instances as events. Each event is rendered once and shared by all streams.
 
-Changed instances are rendered in their present state, all at one moment. Whole services
-are cached as text until they change, because after a restart of a replica all its
-clients need the same ones.
+Changed instances are rendered in their current state, all as of the same moment. The
+events for a whole service are cached until the service changes, because after a replica
+restarts, all its clients need the same events.
 """
 
 import asyncio
@@ -30,10 +30,12 @@ from registry.support.names.leader_tag import LEADER
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # The approximate memory overhead of a cached service.
 ENTRY_BYTES = 500
-# The most additional instances at one address that an event includes.
+# An event describes one instance at an address. Its field `others` lists at most this
+# many further instances at that address.
 MAX_OTHERS = 100
 
-# By service: the index of each instance's last change, and its event.
+# Maps a service to a pair for each changed instance: the index of the instance's last
+# change, and its event.
 Events = dict[str, list[tuple[int, bytes]]]
 
 
@@ -43,7 +45,7 @@ class Routed:
 
     index: int
     policy: Policy
-    # The members of a JSON array, in pieces.
+    # The instances as the comma-separated items of a JSON array, in chunks.
     instances: Sequence[bytes]
 
 
@@ -57,23 +59,25 @@ class EventSource:
         sees: Sees = sees_all,
         max_bytes: int = MAX_CACHED_BYTES,
     ) -> None:
-        """``sees`` tells whether every client may know of a service."""
+        """``sees`` returns whether a service's name may be shown to every client."""
         self._sees = sees
         self._discovery = discovery
-        # Maps (service, is JSON) to the service's index and its events in pieces.
+        # Maps (service, whether the format is plain JSON instead of events) to the
+        # service's index and its rendered chunks.
         self._kept: Cache[tuple[str, bool], tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
         self._lane = pacer.lane("events")
-        # Streams that wait for this lock often find their service cached.
+        # Only one whole service is rendered at a time. A stream that has waited for
+        # this lock often finds its service in the cache.
         self._rendering = asyncio.Lock()
 
     async def changed(self, changes: list[Change]) -> Events:
         """Return one event for each changed instance.
 
         ``changes`` is ordered oldest first. All events show the state at the time of
-        the call. A service's leader comes last, so that clients first see its
-        predecessor lose the tag.
+        the call. A service's elected leader comes last, so that clients see the
+        previous leader lose the tag ``leader`` before the new leader gets it.
         """
         discovery = self._discovery
         changes = [change for change in changes if not is_policy(change[1])]
@@ -81,7 +85,8 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        # Sort by the tag, because a link's copy of a leader is not elected here.
+        # Sort by the tag instead of `is_elected`, which is false for a leader that a
+        # link has copied from another datacenter.
         instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
@@ -104,7 +109,7 @@ class EventSource:
             return await self._whole(name)
 
     async def routed(self, name: str) -> Routed:
-        """Return the data of the same events, with the policy of the same moment."""
+        """Return a service's instances as JSON, and its policy at the same index."""
         async with self._rendering:
             discovery = self._discovery
             at, index = discovery.index, discovery.service_index(name)
@@ -126,7 +131,8 @@ class EventSource:
         instances = discovery.candidates(name, EVERY).instances
         is_panic, policy = discovery.is_panic(name), discovery.policy(name)
         crowds = discovery.crowds(name)
-        # Thousands of streams may each need a different service.
+        # Pause, because thousands of streams may each need a different service
+        # rendered.
         await self._lane.pause()
         events = []
         async for instance in self._lane.paced(instances):
@@ -147,7 +153,7 @@ class EventSource:
     def _keep(self, key: tuple[str, bool], index: int, pieces: Sequence[bytes]) -> None:
         if pieces:
             self._kept.put(key, (index, pieces), sum(map(len, pieces)))
-        else:  # Clients can invent any number of names.
+        else:  # Do not cache empty services: clients can invent any number of names.
             self._kept.drop(key)
 
     async def _others(
@@ -156,10 +162,13 @@ class EventSource:
         crowd: Sequence[Instance] | None,
         policy: Policy | None,
     ) -> Sequence[Instance]:
-        """Return the instances at an address that a pick may prefer to the listed one.
+        """Return the other instances at an address that a client's pick might need.
 
-        Among instances with the same zone, subsets and tags, a pick takes only the
-        best. If there are too many, keep those that a pick without a tag may take.
+        An event shows one ``representative`` of the instances at an address
+        (``crowd``). A pick with a filter or a route may need another instance. Among
+        instances with the same zone, subsets and tags, a pick takes only the best, so
+        only that one is returned. If there are still too many, prefer the instances
+        that a pick without a tag may take.
         """
         if not crowd:
             return ()
@@ -198,7 +207,7 @@ def _keep_best(best: dict[object, Instance], kind: object, instance: Instance) -
 
 
 def _rank(instance: Instance) -> tuple[bool, bool, bool, int]:
-    """The lowest rank is the best, as in ``ServiceView.preferring``."""
+    """Rank instances at one address as ``ServiceView.preferring`` does. Lowest wins."""
     registration = instance.registration
     is_ill = instance.status is not Status.HEALTHY
     return (

@@ -1,8 +1,9 @@
-"""Server-sent events (WHATWG HTML, section 9.2), in blocks.
+"""Formats server-sent events (WHATWG HTML, section 9.2), grouped into blocks.
 
-All events for one index form a block, and only the last one has an ``id:``. So a client
-that is disconnected in the middle of a block resumes before it. Events are stored
-without the blank line at their end, because the id may follow.
+All events for one index form a block, and only the block's last event has an ``id:``
+line. A client that is disconnected in the middle of a block therefore gets the whole
+block again when it resumes. Events are stored without the blank line that ends them,
+because the ``id:`` line may still have to be appended.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,9 +22,10 @@ from registry.state.catalog.commands import Key
 from registry.state.catalog.policies.policy import DEFAULT, Policy, for_picks
 
 MAX_DIGITS = 19
-# Characters of the cluster's id in the id of an event.
+# An event id begins with this many characters of the cluster's id.
 ID_PREFIX = 8
-# Long blocks are written in pieces, as TLS makes a copy of each write for each stream.
+# Long blocks are written in pieces of this size, because TLS makes a separate copy of
+# each write for each stream.
 PIECE_BYTES = 32 * 1024
 
 
@@ -44,7 +46,7 @@ def block(events: list[bytes], at: str) -> Block:
 
 
 def block_pieces(events: list[bytes], at: str) -> list[Block]:
-    """Return the same text as ``block``, for several writes if it is long."""
+    """Return the same text as ``block``, split into several writes if it is long."""
     *first, last = in_pieces(events)
     return [*(Block(piece + b"\n") for piece in first), block([last], at)]
 
@@ -58,12 +60,12 @@ def keep_alive(at: str) -> Block:
 
 
 def retry(after_ms: float) -> Block:
-    """Return how long a client should wait before it reconnects."""
+    """Return the ``retry:`` field: the client's delay before it reconnects."""
     return Block(b"retry: %d\n\n" % after_ms)
 
 
 def joined(events: Iterable[bytes]) -> bytes:
-    """Return events in a row. The last one has no blank line at its end."""
+    """Join events into one text. The last event has no blank line at its end."""
     return b"\n".join(events)
 
 
@@ -82,7 +84,7 @@ def in_pieces(events: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def event_id(cluster_id: str, index: int) -> str:
-    """Return the id for everything up to an index."""
+    """Return the event id which says that a client has all changes up to an index."""
     return f"{cluster_id[:ID_PREFIX]}-{index}"
 
 
@@ -109,7 +111,10 @@ def instance_event(
     drain: Drain | None,
     others: Sequence[Instance] = (),
 ) -> bytes:
-    """Return the event for an instance's present state. ``index`` is its service's."""
+    """Return the event for an instance's current state.
+
+    ``index`` is the index of the instance's service.
+    """
     fields = _without_heartbeat(detailed_fields(instance, drain))
     if others:
         fields["others"] = [
@@ -123,7 +128,7 @@ def instance_event(
 
 
 def _without_heartbeat(fields: dict[str, object]) -> dict[str, object]:
-    del fields["last_heartbeat"]  # It changes without an event.
+    del fields["last_heartbeat"]  # Heartbeats cause no event, so it would be outdated.
     return fields
 
 
@@ -133,11 +138,15 @@ def policy_event(
     starting: Mapping[str, int],
     vacated: Sequence[tuple[str, int]] = (),
 ) -> bytes:
-    """Return the event for a policy. ``starting``: ages in milliseconds, by address."""
+    """Return the event for a policy.
+
+    ``starting`` maps the address of each instance in slow start to its age in
+    milliseconds.
+    """
     document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
-    # These fields are outside `policy`, because the presence of any policy changes how
-    # released libraries retry.
+    # These fields are sent next to `policy` instead of inside it. Older client
+    # libraries change how they retry as soon as `policy` is not null.
     own = policy or DEFAULT
     breaker = msgspec.to_builtins(own.breaker)
     beside = {
@@ -170,20 +179,24 @@ def gone_event(key: Key, *, index: int, cause: str) -> bytes:
 
 
 def reset_event(reason: str) -> bytes:
-    """Return the event before a whole new list. Earlier events no longer count."""
+    """Return the event that tells a client to replace its list with what follows."""
     return _event("reset", {"reason": reason})
 
 
 def age_event(age_ms: int) -> Block:
-    """Return the event for a silent leader: the client's list may be that old (I10)."""
+    """Return the event which says how outdated the client's list may be.
+
+    It is sent while the leader is silent (invariant I10 in
+    docs/internals/architecture.md).
+    """
     return Block(_event("age", {"age_ms": age_ms}) + b"\n")
 
 
 def link_event(datacenter: str, age_ms: int) -> Block:
     """Return the event with the age of a link's copies. 0 means current again.
 
-    The field is not named ``age_ms``, which the Kubernetes sync of 0.3.0 reads as the
-    replica's age in any event.
+    The field is not named ``age_ms``, because the Kubernetes sync of release 0.3.0
+    takes that field, in any event, for the replica's age.
     """
     fields = {"datacenter": datacenter, "link_age_ms": age_ms}
     return Block(_event("link", fields) + b"\n")
@@ -195,7 +208,10 @@ def members_event(text: str) -> Block:
 
 
 def report_event(name: str) -> Block:
-    """Return the event that asks a service's callers for their deferred successes."""
+    """Return the event that asks a service's callers to report their calls now.
+
+    Callers otherwise delay the reports of their successful calls.
+    """
     return Block(_event("report", {"service_name": name}) + b"\n")
 
 

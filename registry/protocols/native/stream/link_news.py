@@ -10,7 +10,7 @@ from registry.support.names.remote_names import ALL_DATACENTERS
 
 
 class LinkAgeSender:
-    """Sends a link's age to the streams that get its remote instances or stand-ins."""
+    """Sends a link's age to the streams that get instances copied by that link."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._catalog = context.catalog
@@ -21,7 +21,10 @@ class LinkAgeSender:
         return bool(self._ages(self._catalog.failovers.datacenters()))
 
     def tell(self, stream: Stream, *, again: bool = False) -> None:
-        """Send changes in staleness. With ``again``, also repeat the current ages."""
+        """Send an event for each link that has become stale, or current again.
+
+        With ``again``, also repeat the ages of links that are still stale.
+        """
         ages = self._ages(self._sources(stream))
         late = frozenset(ages)
         news = late | stream.late_links if again else late ^ stream.late_links

@@ -18,9 +18,10 @@ from registry.state.catalog.records import key_of
 MAX_CACHED_BYTES = 32 * 1024 * 1024
 # The approximate memory overhead of a cached event.
 ENTRY_BYTES = 500
-# How long an event with the ages of starting instances is used for further clients.
+# How long a policy event is cached if it contains the ages of instances in slow start.
 AGES_VALID_S = 0.25
-# Room for 10,000 IPv4 addresses in one event. Clients refuse events above 1 MiB.
+# The size limit of an event's field `vacated`, enough for 10,000 IPv4 addresses.
+# Clients refuse events above 1 MiB.
 MAX_VACATED_BYTES = 256 * 1024
 
 # Returns when an instance became available; see ``SlowStart``.
@@ -30,7 +31,11 @@ PolicyMap = dict[str, Policy]
 
 
 class PolicySource:
-    """Renders policies. A caller snapshots them at its block's index beforehand."""
+    """Renders policies as events.
+
+    Rendering may pause, so a caller first takes a ``PolicyMap`` at the index of the
+    block that it sends.
+    """
 
     def __init__(self, context: ReplicaContext, since_s: SinceOf) -> None:
         self._catalog = context.catalog
@@ -38,7 +43,7 @@ class PolicySource:
         self._since_s = since_s
         self._lane = context.pacer.lane("policies for streams")
         self._ages_lane = context.pacer.lane("ages of starting instances")
-        # By service: what the event was made from, until when it is valid, the event.
+        # Maps a service to its cached event: (the event's inputs, expiry time, event).
         self._kept: Cache[str, tuple[tuple[Policy, object], float, bytes]] = Cache(
             MAX_CACHED_BYTES, overhead=ENTRY_BYTES
         )
@@ -67,7 +72,7 @@ class PolicySource:
                 yield await self.event(name, policy)
 
     async def event(self, name: str, policy: Policy) -> bytes:
-        """Like ``render``, but once for all clients that connect together."""
+        """Like ``render``, but cache the event, so that clients can share it."""
         if policy is DEFAULT:  # Not cached: clients can invent any number of names.
             return await self.render(name, policy)
         async with self._rendering:
@@ -77,8 +82,8 @@ class PolicySource:
             stamp = index, others, others and self._catalog.vacated(name)
             if (kept := self._kept.get(name)) is not None:
                 (former, at), until_s, event = kept
-                # Compare by identity, because Python treats the metadata 1 and true as
-                # equal.
+                # Compare the policies by identity, because with `==`, the metadata
+                # values 1 and true would be equal.
                 if former is policy and at == stamp and self._clock.now_s() < until_s:
                     return event
             event = await self.render(name, policy)
@@ -87,7 +92,7 @@ class PolicySource:
             return event
 
     async def render(self, name: str, policy: Policy) -> bytes:
-        """Return the event for a policy, without waiting for other clients."""
+        """Render the event for a policy, without the cache and its lock."""
         window_ms = policy.balancing.slow_start_ms
         starting: dict[str, int] = {}
         if window_ms and (view := self._catalog.service(name)) is not None:
@@ -101,9 +106,11 @@ class PolicySource:
         return policy_event(name, for_callers(policy), starting, vacated)
 
     async def _vacated(self, name: str) -> list[tuple[str, int]]:
-        """Return only the vacated addresses that a remote instance has.
+        """Return the vacated addresses at which a failover instance is registered.
 
-        A service whose pods end by expiry vacates thousands of others a day.
+        An address is vacated if the service's instance there was lost, and failovers
+        avoid such addresses. We send only the relevant ones, because a service whose
+        pods end by lease expiry leaves thousands of addresses a day.
         """
         others = self._catalog.remote_failovers(name)
         every = self._catalog.vacated(name) if others else ()
