@@ -81,21 +81,21 @@ SETTINGS: tuple[Setting, ...] = (
         "connection_drain_seconds",
         "SERVICE_REGISTRY_CONNECTION_DRAIN",
         seconds(min_s=0, max_s=300),
-        "how long a stopping replica waits for its clients to leave",
+        "how long a stopping replica waits for its clients to disconnect",
     ),
     Setting(
         "memory_limit_mib",
         "SERVICE_REGISTRY_MEMORY_LIMIT_MIB",
         memory_mib,
-        "the replica's memory in MiB, if that is less than the kernel shows; 0 trusts"
-        " the kernel",
+        "the replica's memory limit in MiB, if it is lower than the detected limit; 0"
+        " uses the detected limit",
     ),
     Setting(
         "service_ttl_seconds",
         "SERVICE_TTL",
         seconds(min_s=MIN_TTL_SECONDS, max_s=MAX_TTL_SECONDS, zero="never"),
-        "default lease: how long a registration lives without a heartbeat or a passing"
-        " check; 0 never expires",
+        "default lease: how long a registration lives without a heartbeat or a"
+        " passing check; 0 means forever",
     ),
     Setting(
         "health_check.interval_seconds",
@@ -132,28 +132,28 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.deregister_after_seconds",
         "",
         seconds(min_s=1, max_s=31_536_000, zero="never"),
-        "how long a checked instance is kept after its lease expires; 0 keeps it"
-        " forever",
+        "how long an instance with a check stays registered after its lease expires;"
+        " 0 means forever",
     ),
     Setting(
         "health_check.allow",
         "HEALTH_CHECK_ALLOW",
         networks(),
-        "networks that may be checked, such as 10.0.0.0/8,fd00::/8; empty allows all",
+        "networks that checks may connect to, such as 10.0.0.0/8,fd00::/8; empty"
+        " allows all",
     ),
     Setting(
         "health_check.deny",
         "HEALTH_CHECK_DENY",
         networks(or_none=True),
-        "networks that are never checked, even if allowed; set the value `none` to"
-        " deny nothing",
+        "networks that checks never connect to, even if allowed; `none` denies nothing",
     ),
     Setting(
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "keep the start of a failed check's response if it comes from these networks;"
-        " it is always kept if it comes from the machine that registered the check",
+        "networks whose error pages are shown when a check fails, in addition to the"
+        " machine that registered the check",
     ),
     Setting(
         "health_check.tls_verify",
@@ -171,15 +171,15 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.workers",
         "HEALTH_CHECK_WORKERS",
         parse_workers,
-        "processes that probe for the leader, if memory allows; `auto` follows load and"
-        " cores, and 0 starts none",
+        "how many extra processes run the leader's checks, if memory allows; `auto`"
+        " decides by load and cores",
     ),
     Setting(
         "registration.exclusive_address",
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
-        "warn or replace, when another service registers the same address; with tokens,"
-        ' replacing needs `register = ["*"]`',
+        "when a second service registers at an address: warn, or replace the first"
+        ' service; with tokens, replacing needs `register = ["*"]`',
     ),
     Setting(
         "consul.datacenter",
@@ -193,8 +193,8 @@ SETTINGS: tuple[Setting, ...] = (
         "consul.agent_per_machine",
         "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE",
         parse_flag,
-        "limit Consul's agent/ paths to what the calling machine has registered; Nomad"
-        " needs this",
+        "Consul's agent/ paths cover only what the calling machine has registered;"
+        " Nomad needs this",
     ),
     Setting(
         "load_balancing.strategy",
@@ -236,7 +236,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.node_id",
         "SERVICE_REGISTRY_NODE_ID",
         parse_node_id,
-        "this replica's id in cluster.peers; default without peers: registry",
+        "this replica's id in cluster.peers; without peers, the default is `registry`",
     ),
     Setting(
         "cluster.peers",
@@ -248,7 +248,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.data_dir",
         "SERVICE_REGISTRY_DATA_DIR",
         parse_path,
-        "folder of the Raft log; default: service-registry in the XDG state folder",
+        "folder of the Raft log; default: `service-registry` in the XDG state folder",
     ),
     Setting(
         "cluster.raft_bind",
@@ -260,19 +260,21 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.advertise",
         "SERVICE_REGISTRY_ADVERTISE",
         parse_advertise,
-        "this replica's HTTP address for others; default: its peer host and HTTP port",
+        "the HTTP address at which others reach this replica; default: its host in"
+        " cluster.peers, with its HTTP port",
     ),
     Setting(
         "cluster.raft_key_file",
         "SERVICE_REGISTRY_RAFT_KEY_FILE",
         parse_path,
-        "the Raft key that all members share, made by registry keygen",
+        "the secret key that all members share; `registry keygen` creates it",
     ),
     Setting(
         "cluster.raft_tls_cert_file",
         "SERVICE_REGISTRY_RAFT_TLS_CERT_FILE",
         parse_path,
-        "this replica's certificate for its peers; preferred to the Raft key",
+        "this replica's certificate for Raft connections; used in preference to the"
+        " Raft key",
     ),
     Setting(
         "cluster.raft_tls_key_file",
@@ -290,19 +292,22 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.raft_multiplier",
         "SERVICE_REGISTRY_RAFT_MULTIPLIER",
         count(min_count=1, max_count=10),
-        "multiplies Raft's timeouts, from 1 to 10, for slow networks or processors",
+        "factor for Raft's timeouts, from 1 to 10; raise it for slow networks or"
+        " processors",
     ),
     Setting(
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "let a replica run without peers although it is in Kubernetes or has a node id",
+        "allow running without peers, which is otherwise refused in Kubernetes or"
+        " with a node id",
     ),
     Setting(
         "cluster.read_replica",
         "SERVICE_REGISTRY_READ_REPLICA",
         parse_flag,
-        "run as a read replica of the members in cluster.peers: no disk and no vote",
+        "run as a read replica, without disk or vote; cluster.peers then lists the"
+        " members",
     ),
     Setting(
         "auth.tokens_file",
@@ -320,13 +325,14 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.max_services",
         "SERVICE_REGISTRY_METRICS_MAX_SERVICES",
         count(min_count=0, max_count=10_000),
-        "how many services get their own metrics, besides those that are down",
+        "how many services get their own metrics; services that are down do not count",
     ),
     Setting(
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "with auth.open_metrics, also show healthy services, owners and runbooks",
+        "with auth.open_metrics, the metrics also show healthy services, owners and"
+        " runbooks",
     ),
     Setting(
         "tls.cert_file",
@@ -344,8 +350,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.client_ca_file",
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
-        "certificate authority for clients; without tokens, every client needs a"
-        " certificate; with tokens, a client may send a token instead",
+        "certificate authority for client certificates; each client then needs a"
+        " certificate, or a token if tokens are on",
     ),
     Setting(
         "hana.odata_url",
@@ -363,8 +369,8 @@ SETTINGS: tuple[Setting, ...] = (
         "hana.service_key_file",
         "HANA_SERVICE_KEY_FILE",
         parse_path,
-        "the login, instead of hana.username: a service key of SAP BTP, or the folder"
-        " of a mounted binding or Secret",
+        "SAP BTP service key, or folder of a mounted binding or Secret; replaces"
+        " hana.username",
         # Hide the value, as people may paste the key itself in place of the file name.
         secret=True,
     ),
