@@ -30,7 +30,9 @@ from registry.protocols.eureka.reading import mirror
 from registry.protocols.frontend import Context
 from registry.protocols.xds.grpc import stream
 from registry.protocols.xds.grpc.server import OPTIONS
+from registry.routing.callers.reporter import IDLE_MS
 from registry.routing.canaries.verdicts.comparisons import MAX_EXTRA_BYTES
+from registry.state.catalog.limits import GONE_FOR_S
 
 TEMPLATE = Path(__file__).with_name("limits.md.in")
 PAGE = Path(__file__).parents[1] / "reference/limits.md"
@@ -74,7 +76,7 @@ def _open_files_row(files: int) -> str:
 
 def _derived() -> dict[str, Any]:
     """Return the values that are not plain constants of a module."""
-    raft, max_services = Limits(), Config().metrics.max_services
+    raft, config = Limits(), Config()
     grpc_s = {
         name.removesuffix("_ms").rpartition(".")[2]: value / 1000
         for name, value in OPTIONS.items()
@@ -82,6 +84,7 @@ def _derived() -> dict[str, Any]:
     }
     return {
         "raft": raft,
+        "config": config,
         "queries": query_cache.Bounds(),
         "streams": stream.Bounds(),
         "grpc_s": grpc_s,
@@ -94,14 +97,15 @@ def _derived() -> dict[str, Any]:
         "least_catch_up_bytes": CATCH_UP_RATIO * raft.snapshot_log_min_bytes,
         "dead_after_s": DEAD_AFTER_MS // 1000,
         "login_minutes": browser.WAIT_S // 60,
+        "idle_caller_minutes": IDLE_MS // 60_000,
+        "gone_hours": GONE_FOR_S / 3_600,
         "delta_minutes": mirror.DELTA_S / 60,
         "silent_sync_probes": MAX_AT_ONCE // SILENT_SHARE,
         "new_copy_probes": MAX_AT_ONCE // NEW_SHARE,
         "routing_keys_mb": MAX_EXTRA_BYTES // 10**6,
         "longest_idle_s": 2 * grpc_s["max_connection_idle"],
         "pings_per_s": 1 / grpc_s["min_ping_interval_without_data"],
-        "max_services": max_services,
-        "max_versions": 2 * max_services,
+        "max_versions": 2 * config.metrics.max_services,
         "max_spans": _DEFAULT_MAX_QUEUE_SIZE,
     }
 
