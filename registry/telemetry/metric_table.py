@@ -31,12 +31,12 @@ GROUPS: dict[str, dict[str, Row]] = {
             " remote ones"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would revive"),
-        "registry_registrations_barred": (GAUGE, "Registrations hidden from a name that"
-            " another token's service had first"),
+        "registry_registrations_barred": (GAUGE, "Registrations blocked from a name,"
+            " because another token's service had the name first"),
         "registry_names_reserved": (GAUGE, "Names and tags reserved for a day after"
             " their last registration"),
         "registry_remote_instances": (GAUGE, "Instances copied from other datacenters;"
-            " other counts leave them out"),
+            " the other instance counts exclude them"),
         "registry_remote_instances_healthy": (GAUGE, "Healthy instances copied from"
             " other datacenters"),
         "registry_addresses_drained": (GAUGE, "Drained addresses"),
@@ -48,26 +48,26 @@ GROUPS: dict[str, dict[str, Row]] = {
             " healthy, idle or dismissed", "state"),
         "registry_services_left_out": (GAUGE, "Services without their own series,"
             " because of a limit or `auth.open_metrics`", "state"),
-        "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
-            " missed", "reason"),
-        "registry_services_failed_over": (GAUGE, "Services that are degraded by a"
-            " failover to this datacenter", "to"),
-        "registry_link_services_needed": (GAUGE, "Services that run only in this link's"
-            " datacenter and had local callers in the last hour", "sync"),
-        "registry_services_unserved": (GAUGE, "Services whose calls fail, and unknown"
-            " names that callers ask for; without services that may be empty"),
-        "registry_instances_failed": (GAUGE, "Lost or unhealthy instances, unless their"
-            " service may be empty or is dismissed"),
-        "registry_service_down": (GAUGE, "1 for each service that is down, up to 200",
-            "service_name"),
-        "registry_service_down_together": (GAUGE, "Services that went down in the same"
-            " minute as this one; only for the largest group of 5 or more",
-            "service_name"),
+        "registry_services_down": (GAUGE, "Services that are down, by reason: ended,"
+            " failing or missed", "reason"),
+        "registry_services_failed_over": (GAUGE, "Degraded services that fail over to"
+            " the datacenter `to`", "to"),
+        "registry_link_services_needed": (GAUGE, "Services that run only in the linked"
+            " datacenter, and had local callers in the last hour", "sync"),
+        "registry_services_unserved": (GAUGE, "Services whose calls fail, plus unknown"
+            " names that callers ask for; excludes services that expect 0 instances"),
+        "registry_instances_failed": (GAUGE, "Lost or unhealthy instances; excludes"
+            " services that are dismissed or expect 0 instances"),
+        "registry_service_down": (GAUGE, "1 for each service that is down; at most 200"
+            " series", "service_name"),
+        "registry_service_down_together": (GAUGE, "Size of the group of services that"
+            " went down within one minute; only the largest group is shown, if it has"
+            " at least 5 services", "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
-        "registry_service_failed_over": (GAUGE, "1 while a service is degraded by a"
-            " failover to this datacenter", "service_name to"),
-        "registry_service_state": (GAUGE, "1 for the state of a service",
+        "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
+            " to the datacenter `to`", "service_name to"),
+        "registry_service_state": (GAUGE, "1 for the current state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
             " lost, unhealthy, missed, unrouted, cut_off, too_few, no_leader,"
@@ -75,28 +75,27 @@ GROUPS: dict[str, dict[str, Row]] = {
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),
-        "registry_service_expected_instances": (GAUGE, "Instances that a service should"
-            " list, if declared", "service_name"),
+        "registry_service_expected_instances": (GAUGE, "Expected number of listed"
+            " instances, if one is declared", "service_name"),
         "registry_service_calls_per_second": (GAUGE, "Reported calls to a service, over"
             " the last minute", "service_name"),
         "registry_service_error_ratio": (GAUGE, "Share of a service's calls that"
             " failed, from 0 to 1", "service_name"),
-        "registry_service_given_up_ratio": (GAUGE, "Share of a service's calls that"
-            " their callers gave up, from 0 to 1; not among the errors",
-            "service_name"),
+        "registry_service_given_up_ratio": (GAUGE, "Share of a service's calls that the"
+            " caller abandoned, from 0 to 1; these are not errors", "service_name"),
         "registry_service_latency_seconds": (GAUGE, "Latency of a service at"
-            " percentiles 50, 95 and 99, within 10%", "service_name percentile"),
-        "registry_service_commonest_error": (GAUGE, "1 for the commonest result of a"
-            " service's failing calls: a status, refused, timeout, reset, hung or"
-            " no_instance", "service_name result"),
+            " percentiles 50, 95 and 99, accurate to 10%", "service_name percentile"),
+        "registry_service_commonest_error": (GAUGE, "1 for a service's most common"
+            " error: a status code, refused, timeout, reset, hung or no_instance",
+            "service_name result"),
         "registry_service_slow": (GAUGE, "1 while most calls of a service take far"
             " longer than usual", "service_name"),
-        "registry_service_usual_latency_seconds": (GAUGE, "The usual p95 of a service"
-            " that is slow", "service_name"),
-        "registry_service_likely_cause": (GAUGE, "1 if a service probably fails, or is"
-            " slow, because of the service `cause`", "service_name cause"),
+        "registry_service_usual_latency_seconds": (GAUGE, "The usual p95 latency of a"
+            " service that is currently slow", "service_name"),
+        "registry_service_likely_cause": (GAUGE, "1 if the service `cause` is probably"
+            " why this service fails or is slow", "service_name cause"),
         "registry_service_contact": (GAUGE, "1 if a service names an owner or a"
-            " runbook; `runbook_url` is set for http(s) links",
+            " runbook; `runbook_url` is set if the runbook is a URL",
             "service_name owner runbook runbook_url"),
         "registry_version_listed_instances": (GAUGE, "Listed instances of a version",
             "service_name version"),
@@ -106,10 +105,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the last minute", "service_name version"),
         "registry_version_error_ratio": (GAUGE, "Share of a version's calls that"
             " failed, from 0 to 1", "service_name version"),
-        "registry_version_given_up_ratio": (GAUGE, "Share of a version's calls that"
-            " their callers gave up, from 0 to 1", "service_name version"),
+        "registry_version_given_up_ratio": (GAUGE, "Share of a version's calls that the"
+            " caller abandoned, from 0 to 1", "service_name version"),
         "registry_version_latency_seconds": (GAUGE, "Latency of a version at"
-            " percentiles 50, 95 and 99, within 10%",
+            " percentiles 50, 95 and 99, accurate to 10%",
             "service_name version percentile"),
         "registry_version_verdict": (GAUGE, "1 for the verdict on a version: good,"
             " worse, too_few_calls, failing, alone, baseline or unstable",
@@ -121,33 +120,34 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
         "registry_lookups_dropped_total": (COUNTER, "Lookups whose caller was not"
             " recorded, because of a limit"),
-        "registry_version_calls_dropped_total": (COUNTER, "Reported calls that"
-            " versions' traffic metrics may lack, because of a limit or an election"),
-        "registry_instance_calls_dropped_total": (COUNTER, "Reported calls that"
-            " instances' traffic metrics may lack"),
+        "registry_version_calls_dropped_total": (COUNTER, "Reported calls that may be"
+            " missing from the traffic metrics of versions, because of a limit or an"
+            " election"),
+        "registry_instance_calls_dropped_total": (COUNTER, "Reported calls that may be"
+            " missing from the traffic metrics of instances"),
     },
     "Syncs": {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
             " expired", "state"),
         "registry_sync_age_seconds": (GAUGE, "Time since a sync's copies were last"
-            " known to be current; normally up to 5. Namespaces without copies do not"
-            " count. Missing after `--once`, and for a stopped sync of containers or"
-            " files whose copies are all gone or drained", "sync"),
-        "registry_sync_copies": (GAUGE, "Copies that a sync keeps; the link to `west`"
-            " is the sync `@west`", "sync"),
-        "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
-            " a sync cannot list", "sync"),
+            " known to be current; normally at most 5 s. Namespaces without copies are"
+            " ignored. There is no series after `--once`, or for a stopped sync of"
+            " containers or files that has no undrained copies", "sync"),
+        "registry_sync_copies": (GAUGE, "Copies that a sync maintains; a link to the"
+            " datacenter `west` is named `@west`", "sync"),
+        "registry_sync_problems": (GAUGE, "Files, containers, Kubernetes Services and"
+            " copies with which a sync has a problem", "sync"),
     },
     "Shared limits": {
-        "registry_limit_used": (GAUGE, "Use of a shared limit, as a count or in bytes;"
-            " the reserve can take it beyond the maximum", "limit"),
-        "registry_limit_maximum": (GAUGE, "The use at which the heaviest user, or what"
-            " has grown the most, is refused", "limit"),
-        "registry_limit_filler_ratio": (GAUGE, "From 80% of a limit on, the share of"
-            " its use that the filler takes: the name or prefix with a quarter or"
-            " more of the latest growth, or of a replica's own limit. `filler` has at"
-            " most two folders of a key, is never a session's whole name, and is empty"
-            " with `auth.open_metrics`", "limit kind filler"),
+        "registry_limit_used": (GAUGE, "Current use of a shared limit, as a count or in"
+            " bytes; it exceeds the maximum while the reserve is used", "limit"),
+        "registry_limit_maximum": (GAUGE, "Size of a shared limit, without its reserve",
+            "limit"),
+        "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs to"
+            " `filler`, a name or prefix that may be leaking. Shown once 80% of the"
+            " limit is used, if `filler` causes at least a quarter of the recent growth"
+            " (for a per-replica limit, of the use). Names of keys and sessions are"
+            " shortened, and `auth.open_metrics` hides the name", "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
@@ -158,8 +158,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_sessions_limit": (GAUGE, "Maximum number of sessions"),
         "registry_sessions_endless": (GAUGE, "Sessions that never expire, as they have"
             " no TTL or check"),
-        "registry_sessions_ended_total": (COUNTER, "Sessions that this replica ended:"
-            " destroyed, not_renewed or check_failed", "cause"),
+        "registry_sessions_ended_total": (COUNTER, "Sessions that this replica ended,"
+            " by cause: destroyed, not_renewed or check_failed", "cause"),
     },
     "Locks and elections": {
         "registry_locks_held": (GAUGE, "Held locks, including elections"),
@@ -167,37 +167,37 @@ GROUPS: dict[str, dict[str, Row]] = {
             " TTL to pass"),
         "registry_locks_limit": (GAUGE, "Maximum number of held or delayed locks;"
             " elections may exceed it"),
-        "registry_locks_all_delayed": (GAUGE, "1 for 60 s after a restore, while no"
-            " lock is granted"),
+        "registry_locks_all_delayed": (GAUGE, "1 during the first 60 s after a restore,"
+            " when no lock is granted"),
         "registry_locks_granted_total": (COUNTER, "Locks granted under this leader"),
         "registry_locks_ended_total": (COUNTER, "Locks ended under this leader:"
             " released, not_renewed, not_listed or broken", "cause"),
     },
     "Requests": {
         "registry_requests_total": (COUNTER, "API requests", "method route status"),
-        "registry_request_duration_seconds": (HISTOGRAM, "Time to answer a request,"
-            " without streams, blocking queries and a heartbeat's long wait",
-            "method route"),
+        "registry_request_duration_seconds": (HISTOGRAM, "Time to answer a request;"
+            " excludes streams, blocking queries and the time for which a heartbeat is"
+            " held", "method route"),
         "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path"),
         "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer on the fast path;"
-            " cached responses are sampled", "method route"),
+            " only a sample of the cached responses is timed", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
-            " client sent or read nothing, or to make room for a lighter user"),
+            " client sent or read nothing, or to make room for another user"),
         "registry_connections_recycled_total": (COUNTER, "Connections and xDS streams"
-            " that were ended to spread the clients, for their age or a busy leader's"
-            " load", "cause"),
+            " closed to rebalance clients, because they were old or the leader was"
+            " busy", "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_handshakes_waiting": (GAUGE, "TLS connections that wait for their"
             " handshake to begin"),
-        "registry_overloaded_seconds_total": (COUNTER, "Time in which heartbeats had to"
-            " wait over 0.5 s for this replica, or it refused connections"),
+        "registry_overloaded_seconds_total": (COUNTER, "Time during which this replica"
+            " delayed heartbeats by over 0.5 s, or refused connections"),
         "registry_cpu_throttled_ratio": (GAUGE, "Share of the last 30 s in which the"
             " replica reached its CPU limit; 0 without a limit"),
-        "registry_requests_shed_total": (COUNTER, "Requests refused with 503 after too"
-            " long in the queue", "kind"),
+        "registry_requests_shed_total": (COUNTER, "Requests refused with 503 because"
+            " they were queued too long", "kind"),
     },
     "Watching": {
         "registry_watchers": (GAUGE, "Open streams and blocking queries"),
@@ -209,8 +209,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " did not read"),
     },
     "Other protocols": {
-        "registry_consul_queries": (GAUGE, "Consul queries whose responses are kept"
-            " current"),
+        "registry_consul_queries": (GAUGE, "Cached responses to Consul's reads"),
         "registry_consul_query_bytes": (GAUGE, "Memory for Consul query responses"),
         "registry_host_names": (GAUGE, "Host names that this replica resolves for DNS"
             " and xDS"),
@@ -224,8 +223,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_dns_malformed_total": (COUNTER,
             "Packets that were dropped, or got FORMERR"),
         "registry_dns_connections": (GAUGE, "Open TCP connections for DNS"),
-        "registry_dns_connections_cut_off_total": (COUNTER, "TCP connections closed"
-            " when idle, or to make room"),
+        "registry_dns_connections_cut_off_total": (COUNTER, "TCP connections closed for"
+            " being idle, or to admit new connections"),
         "registry_dns_cache_bytes": (GAUGE, "Memory for the DNS caches"),
     },
     "xDS over gRPC, where it is served": {
@@ -234,9 +233,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             "type"),
         "registry_xds_streams_cut_off_total": (COUNTER, "xDS streams closed because the"
             " client was silent"),
-        "registry_xds_log_streams": (GAUGE, "Open streams of Envoy's reports"),
-        "registry_xds_log_entries_total": (COUNTER, "Entries of Envoy's access logs",
-            "result"),
+        "registry_xds_log_streams": (GAUGE, "Open streams of Envoy's access logs"),
+        "registry_xds_log_entries_total": (COUNTER, "Access log entries received from"
+            " Envoy", "result"),
     },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the `http` or"
@@ -245,20 +244,22 @@ GROUPS: dict[str, dict[str, Row]] = {
             " renewed now", "purpose"),
     },
     "Tokens": {
-        "registry_tokens": (GAUGE, "Entries in the cluster, without the file's"),
-        "registry_tokens_expiring": (GAUGE, "Those in use that expire soon, or have"
+        "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
+            " file"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire soon, or have"
             " just expired"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
-            " for a known token that was removed or has expired", "reason"),
+            " because their token was removed or has expired", "reason"),
     },
     "Login by ServiceAccount": {
-        "registry_issuer_keys": (GAUGE, "Usable keys of a token issuer; with 0, its"
-            " accounts cannot log in", "issuer"),
+        "registry_issuer_keys": (GAUGE, "Usable signing keys of a token issuer; at 0,"
+            " its accounts cannot log in", "issuer"),
     },
     "Raft": {
         "registry_raft_term": (GAUGE, "Current Raft term"),
         "registry_raft_is_leader": (GAUGE, "1 on the leader"),
-        "registry_raft_caught_up": (GAUGE, "1 if this replica may answer reads"),
+        "registry_raft_caught_up": (GAUGE, "1 if this replica has caught up enough to"
+            " answer reads"),
         "registry_cluster_new": (GAUGE, "1 for 30 minutes after this process founded an"
             " empty cluster"),
         "registry_raft_contact_age_seconds": (GAUGE, "Time since the last contact with"
@@ -269,8 +270,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_commit_index": (GAUGE, "Last committed index"),
         "registry_raft_last_index": (GAUGE, "Last index in the log"),
         "registry_raft_peer_up": (GAUGE, "1 if this replica reaches the peer", "peer"),
-        "registry_tokens_differ": (GAUGE, "1 if the peer has other tokens or"
-            " permissions", "peer"),
+        "registry_tokens_differ": (GAUGE, "1 if the peer's tokens or permissions differ"
+            " from this replica's", "peer"),
         "registry_raft_peer_lag": (GAUGE, "Entries that the peer has not applied yet",
             "peer"),
         "registry_raft_elections_won_total": (COUNTER, "Elections won by this replica"),
@@ -278,8 +279,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " this replica"),
     },
     "Writes": {
-        "registry_proposals_total": (COUNTER, "Writes proposed by this replica;"
-            " `refused` is no fault, and includes a lost `cas` or `acquire`", "result"),
+        "registry_proposals_total": (COUNTER, "Writes proposed by this replica; the"
+            " result `refused` is normal, as after a failed `cas` or `acquire`",
+            "result"),
         "registry_proposal_duration_seconds": (HISTOGRAM, "Time from proposing a write"
             " to its outcome"),
         "registry_raft_batches_total": (COUNTER, "Batches of commands proposed"),
@@ -308,14 +310,15 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_read_replica_feeder": (GAUGE, "1 for the member that feeds this read"
             " replica", "feeder"),
         "registry_raft_feeder_changes_total": (COUNTER, "Times that this read replica"
-            " got another feeder"),
+            " changed its feeder"),
     },
     "Between replicas": {
         "registry_raft_divergence_checks_total": (COUNTER, "Comparisons of this"
             " replica's state with the leader's"),
         "registry_raft_stale_messages_total": (COUNTER, "Raft messages dropped as late"
             " or from another cluster"),
-        "registry_raft_peers_refused_total": (COUNTER, "Peers refused on connecting"),
+        "registry_raft_peers_refused_total": (COUNTER, "Peers that were refused when"
+            " they connected"),
         "registry_raft_rollbacks_found_total": (COUNTER, "Times that this replica's"
             " disk was found rolled back"),
         "registry_raft_links_up": (GAUGE, "Open connections to peers"),
@@ -327,12 +330,12 @@ GROUPS: dict[str, dict[str, Row]] = {
             " peers"),
     },
     "Disk": {
-        "registry_raft_sync_duration_seconds": (HISTOGRAM, "Time of an fsync of the"
+        "registry_raft_sync_duration_seconds": (HISTOGRAM, "Duration of an fsync of the"
             " Raft log"),
         "registry_raft_syncs_total": (COUNTER, "Fsyncs of the Raft log"),
         "registry_raft_slow_syncs_total": (COUNTER, "Fsyncs that took over 0.3 s"),
-        "registry_raft_last_sync_seconds": (GAUGE, "Time of the last fsync, or of the"
-            " running one if longer"),
+        "registry_raft_last_sync_seconds": (GAUGE, "Duration of the last fsync, or of"
+            " the current fsync if that is longer"),
         "registry_raft_disk_free_bytes": (GAUGE, "Free space for the data folder;"
             " writes stop below 64 MiB"),
         "registry_raft_disk_free_inodes": (GAUGE, "Free inodes for the data folder;"
@@ -345,11 +348,12 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_snapshots_sent_total": (COUNTER, "Snapshots sent to peers"),
         "registry_raft_snapshots_rejected_total": (COUNTER, "Damaged snapshots"
             " received"),
-        "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When this replica or a"
-            " read replica last gave a backup; 0 if not since its start"),
-        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a backup was"
-            " last downloaded without confirmation, as by curl; 0 if not since the"
-            " start"),
+        "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When a backup was last"
+            " taken from this replica or a read replica; 0 if none since this replica"
+            " started"),
+        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a client, such"
+            " as curl, last downloaded a backup without confirming it; 0 if none since"
+            " this replica started"),
     },
     "Leases and health checks": {
         "registry_leases": (GAUGE, "Leases that the leader tracks"),
@@ -357,11 +361,13 @@ GROUPS: dict[str, dict[str, Row]] = {
             "cause"),
         "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because too"
             " many leases expired or copies failed at once"),
-        "registry_leases_silent": (GAUGE, "Silent leases and copies during a hold,"
-            " unless drained or their service may be empty"),
-        "registry_expiry_postponed_seconds_total": (COUNTER, "Time that did not count"
-            " for leases, sessions and locks, because a voter was overloaded"),
-        "registry_eviction_holds_total": (COUNTER, "Holds of evictions"),
+        "registry_leases_silent": (GAUGE, "Expiring leases and failed copies while"
+            " evictions are on hold; excludes drained instances, and services that"
+            " expect 0 instances"),
+        "registry_expiry_postponed_seconds_total": (COUNTER, "Time by which an overload"
+            " postponed the expiry of leases, sessions and locks"),
+        "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
+            " hold"),
         "registry_revivals_total": (COUNTER, "Expired registrations revived by a"
             " heartbeat"),
         "registry_health_checks_total": (COUNTER, "Health checks performed"),
@@ -369,26 +375,26 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
-        "registry_health_checks_delegated": (GAUGE, "Passing checks that workers repeat"
-            " by themselves"),
+        "registry_health_checks_delegated": (GAUGE, "Passing checks that worker"
+            " processes repeat by themselves"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
             " check has waited"),
-        "registry_health_checks_inconclusive": (GAUGE, "Checks that a problem on the"
-            " leader keeps from running"),
+        "registry_health_checks_inconclusive": (GAUGE, "Checks that cannot run because"
+            " of a problem on the leader"),
         "registry_health_workers": (GAUGE, "Running worker processes"),
         "registry_health_worker_failures_total": (COUNTER, "Workers that died, hung or"
             " could not start"),
         "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
         "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
-        "registry_opinions_total": (COUNTER, "Second opinions on failed checks: given,"
-            " agreed or disagreed", "result"),
+        "registry_opinions_total": (COUNTER, "Results of other replicas repeating a"
+            " check that failed at the leader: given, agreed or disagreed", "result"),
         "registry_partly_reachable": (GAUGE, "Checks that fail at the leader,"
             " but pass at most other replicas"),
     },
     "Picks and breakers": {
         "registry_route_picks_total": (COUNTER, "Picks by `GET /route`; services beyond"
-            " the first 1,000 are counted together", "service policy"),
+            " the first 1,000 share one label", "service policy"),
         "registry_route_no_instance_total": (COUNTER, "Picks that found no instance",
             "reason"),
         "registry_route_panic_picks_total": (COUNTER, "Picks of an ejected instance,"
@@ -404,22 +410,22 @@ GROUPS: dict[str, dict[str, Row]] = {
             " leader", "from to reason"),
         "registry_breaker_watched": (GAUGE, "Instances whose reported calls this leader"
             " evaluates"),
-        "registry_breaker_limit_refusals_total": (COUNTER, "Breakers kept closed"
-            " because too many instances were already ejected"),
-        "registry_panic": (GAUGE, "Services whose healthy instances are all ejected,"
-            " and still called"),
-        "registry_outcomes_heard_total": (COUNTER, "Reported calls that counted towards"
-            " a breaker"),
+        "registry_breaker_limit_refusals_total": (COUNTER, "Ejections skipped because"
+            " too many instances were already ejected"),
+        "registry_panic": (GAUGE, "Services whose ejected instances are still called,"
+            " because all healthy instances are ejected"),
+        "registry_outcomes_heard_total": (COUNTER, "Reported calls that the circuit"
+            " breakers evaluated"),
         "registry_outcomes_waiting": (GAUGE, "Instances whose reported calls wait for"
             " the Raft log"),
         "registry_outcomes_told_total": (COUNTER, "Commands that wrote reported calls"
             " to the Raft log"),
         "registry_outcomes_dropped_total": (COUNTER, "Reports lost because too many"
             " were waiting"),
-        "registry_report_lag_seconds": (GAUGE, "Time for the last reported failures to"
-            " reach the Raft log"),
-        "registry_propagation_seconds": (GAUGE, "Time to apply the last breaker"
-            " change"),
+        "registry_report_lag_seconds": (GAUGE, "Time that the latest reported failures"
+            " took to reach the Raft log"),
+        "registry_propagation_seconds": (GAUGE, "Time that the latest breaker change"
+            " took to apply"),
     },
     "Logs in SAP HANA": {
         "hana_up": (GAUGE, "1 if SAP HANA accepted the last log lines"),
@@ -440,7 +446,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "hana_log_oldest_unsent_seconds": (GAUGE, "Age of the oldest undelivered log"
             " line"),
         "hana_log_last_success_timestamp": (GAUGE, "When SAP HANA last accepted log"
-            " lines; 0 if not since the start"),
+            " lines; 0 if never since this replica started"),
     },
     "Process": {
         "registry_build_info": (GAUGE, "Always 1; the labels give the version, the"
@@ -457,8 +463,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the traffic metrics", "kind"),
         "registry_memory_evictions_total": (COUNTER, "Entries dropped for lack of"
             " memory", "kind"),
-        "registry_table_evictions_total": (COUNTER, "Entries dropped from small"
-            " internal tables that were full, such as that of recent refusals"),
+        "registry_table_evictions_total": (COUNTER, "Entries dropped from full internal"
+            " tables, such as the table of recent refusals"),
         "process_start_time_seconds": (GAUGE, "Start time of the process since unix"
             " epoch in seconds."),
         "process_cpu_seconds_total": (COUNTER, "Total user and system CPU time spent in"
