@@ -42,9 +42,9 @@ ROWS = {
             "{}: memory per server",
             _CONSUL,
         ),
-        Row("Look-ups a second", "beside-consul", "reads: {}", _CONSUL),
+        Row("Lookups a second", "beside-consul", "reads: {}", _CONSUL),
         Row(
-            "Look-ups a second, cached and uncompressed",
+            "Lookups a second, cached and uncompressed",
             "beside-consul",
             "cached reads, no gzip: {}",
             _CONSUL,
@@ -75,13 +75,13 @@ ROWS = {
         Row(*_LOCK, ("our routes", "etcd")),
     ),
     "Eureka": (
-        Row("CPU per look-up", "beside-eureka", "reads: {}, CPU", _EUREKA),
+        Row("CPU per lookup", "beside-eureka", "reads: {}, CPU", _EUREKA),
         Row("CPU per heartbeat", "beside-eureka", "renewals: {}, CPU", _EUREKA),
     ),
     "CoreDNS": (Row("CPU per DNS answer", "dns", "{}, A: CPU", ("ours", "coredns")),),
     "Envoy": (
         Row(
-            "CPU per call through the proxy",
+            "CPU per call through the proxy, on its short path",
             "proxy",
             "{}: CPU, 16 connections",
             ("ours", "envoy"),

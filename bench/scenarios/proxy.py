@@ -45,6 +45,8 @@ PERMISSIONS = (Permission.REPORT, Permission.POLICY)
 POLICY_PATH, POLICY = f"/services/{SMALL}/policy", {"balancing": {"policy": "adaptive"}}
 REQUEST = f"GET / HTTP/1.1\r\nHost: {SMALL}\r\n\r\n".encode()
 TRACED = REQUEST.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
+# Our proxy has no short path for this method.
+UNUSUAL = REQUEST.replace(b"GET", b"OPTIONS")
 ANSWER = (
     b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\n"
     + b"x" * 1000
@@ -117,6 +119,7 @@ def _compare_cpu(
     for connections, request, suffix in (
         (16, REQUEST, ", 16 connections"),
         (16, TRACED, ", a new traceparent"),
+        (16, UNUSUAL, ", our normal path"),
         (1, REQUEST, ", one connection"),
     ):
         # A turn is as long as the interval of the library's reports.
@@ -128,7 +131,7 @@ def _compare_cpu(
             name, used_us = f"{side.name}: CPU{suffix}", turns.values(side.name, cpu)
             figures.append(figure(name, used_us, "us", better="lower"))
         for other, target in CPU_LIMITS.items():
-            limits = NO_LIMITS if request is TRACED else target
+            limits = target if request is REQUEST else NO_LIMITS
             figures += cpus(turns, f"request{suffix}", OURS, other, limits)
         figures += disturbances(turns, suffix)
     return samples, figures
