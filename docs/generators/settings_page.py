@@ -16,19 +16,19 @@ END = "<!-- /settings -->\n"
 SUBJECTS = {
     "HTTP and logs": ("", ("bind_address", "request_", "connection_", "log_")),
     "Memory": (
-        "[Sizing](../operations/sizing.md#the-memory-budget) has the rules.",
+        "[Sizing](../operations/sizing.md#the-memory-budget) explains them.",
         ("memory_",),
     ),
     "The cluster": (
-        "[Deployment](../operations/deployment.md) has the steps.",
+        "[Deployment](../operations/deployment.md) shows how to set them.",
         ("cluster.",),
     ),
     "Tokens, keys and certificates": (
-        "[Tokens and TLS](../operations/security.md) has the steps.",
+        "[Tokens and TLS](../operations/security.md) shows how to set them.",
         ("auth.", "tls.", "cluster.raft_key_", "cluster.raft_tls_"),
     ),
     "Leases and health checks": (
-        "[Health](health.md) has the rules.",
+        "[Health](health.md) explains them.",
         ("service_ttl_", "health_check.", "registration."),
     ),
     "Load balancing": (

@@ -60,10 +60,13 @@ _S = BreakerState
 TRANSITIONS = (
     BreakerTransition(_S.CLOSED, Event.TRIPPED, _S.OPEN, "calls fail or are slow"),
     BreakerTransition(
-        _S.CLOSED, Event.WATCHED, _S.MONITOR, "the same, in mode `monitor`"
+        _S.CLOSED,
+        Event.WATCHED,
+        _S.MONITOR,
+        "calls fail or are slow, in mode `monitor`",
     ),
-    BreakerTransition(_S.MONITOR, Event.OVER, _S.CLOSED, "the wait is over"),
-    BreakerTransition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the wait is over"),
+    BreakerTransition(_S.MONITOR, Event.OVER, _S.CLOSED, "the ejection time is over"),
+    BreakerTransition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the ejection time is over"),
     BreakerTransition(
         _S.OPEN, Event.CHECKED, _S.HALF_OPEN, "a check passed after `open_ms`"
     ),
@@ -74,14 +77,22 @@ TRANSITIONS = (
         _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or all are slow"
     ),
     BreakerTransition(
-        _S.HALF_OPEN, Event.CLEARED, _S.CLOSED, "the same, but the peers do no better"
+        _S.HALF_OPEN,
+        Event.CLEARED,
+        _S.CLOSED,
+        "trial calls failed, but the peers do no better",
     ),
-    BreakerTransition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
+    BreakerTransition(
+        _S.HALF_OPEN,
+        Event.OVER,
+        _S.HALF_OPEN,
+        "a round of trial calls ends without a result",
+    ),
     BreakerTransition(
         _S.HALF_OPEN,
         Event.UNUSED,
         _S.CLOSED,
-        "3 rounds without a trial call, or one after a first ejection",
+        "no trial call for 3 rounds; after a first ejection, for 1 round",
     ),
     BreakerTransition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
     BreakerTransition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),

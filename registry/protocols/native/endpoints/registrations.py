@@ -120,6 +120,11 @@ class RegistrationsApi(Endpoints):
     async def _stored_checks(
         self, request: Request, body: bytes, deadline_s: float
     ) -> tuple[NamedCheck, ...]:
+        """Return the stored checks that a client may have copied from a lookup.
+
+        A lookup leaves out a check's secrets. If a client sends such checks back, the
+        stored checks stay, but only at the same host and port.
+        """
         sent, permissions = registration.parse(body), Permissions(request)
         permit(request, Permission.REGISTER, sent.name)
         formers = await current_formers(sent, self._context, permissions, deadline_s)
