@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from registry.commands.get_started.manual import moved
 from registry.commands.get_started.manual.pages import Page
 from tests.support.pages import TOP
 
@@ -27,7 +28,9 @@ def files() -> list[Path]:
     kept = [*(TOP / "deploy").rglob("*"), *(TOP / "k8s").rglob("*.yaml")]
     code = [p for name in ("registry", "cluster") for p in (TOP / name).rglob("*.py")]
     files = (file for file in (*kept, *code) if file.is_file())
-    return [file for file in files if file.suffix not in (".png", ".pyc")]
+    texts = (file for file in files if file.suffix not in (".png", ".pyc"))
+    # That table lists former paths.
+    return [file for file in texts if file != Path(moved.__file__)]
 
 
 def test_each_reference_to_a_page_has_a_target() -> None:

@@ -124,7 +124,7 @@ async def test_a_certificates_first_name_yields_only_to_the_files_admin(right, n
 async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again(
     monkeypatch,
 ):
-    monkeypatch.setattr("registry.http.context.CUT_OFF_WAIT_S", 0.0)
+    monkeypatch.setattr("registry.http.context.PARTITIONED_WAIT_S", 0.0)
     async with secured() as api:
         known = await made_in_cluster(api.context, "a", discover=("*",))
         removed = await made_in_cluster(api.context, "b", discover=("*",))

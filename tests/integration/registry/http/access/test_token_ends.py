@@ -220,7 +220,7 @@ async def test_a_wait_at_a_starting_replica_ends_when_it_learns_of_the_removal()
 async def test_an_unconfirmed_token_gets_the_status_that_its_client_retries(
     monkeypatch,
 ):
-    monkeypatch.setattr("registry.http.context.CUT_OFF_WAIT_S", 0.0)
+    monkeypatch.setattr("registry.http.context.PARTITIONED_WAIT_S", 0.0)
     new = bearer(token_file.mint(for_cluster=True)[0])
     retried = {"/v1/kv/a": 500, "/v1/catalog/services": 503, "/eureka/apps": 504}
     async with with_team() as (api, _):

@@ -210,7 +210,7 @@ async def test_the_first_list_waits_for_host_names_but_later_ones_do_not() -> No
 async def test_a_silent_name_server_gives_no_empty_list(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(host_addresses, "FIRST_LOOK_UP_S", 0.02)
+    monkeypatch.setattr(host_addresses, "FIRST_LOOKUP_S", 0.02)
     async with running_bed() as bed:
         bed.add("shop", 1, "slow")
         assert await bed.cache.get(ResourceType.ENDPOINTS, "shop", Client.GRPC) is None
