@@ -33,10 +33,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " would revive"),
         "registry_registrations_barred": (GAUGE, "Registrations blocked from a name,"
             " because another token's service had the name first"),
-        "registry_names_reserved": (GAUGE, "Names and tags reserved for a day after"
-            " their last registration"),
-        "registry_remote_instances": (GAUGE, "Instances copied from other datacenters;"
-            " the other instance counts exclude them"),
+        "registry_names_reserved": (GAUGE, "Names and tags that stay reserved for a"
+            " day after their service's last instance has gone"),
+        "registry_remote_instances": (GAUGE, "Instances copied from other"
+            " datacenters; metrics of local instances exclude them"),
         "registry_remote_instances_healthy": (GAUGE, "Healthy instances copied from"
             " other datacenters"),
         "registry_addresses_drained": (GAUGE, "Drained addresses"),
@@ -48,21 +48,22 @@ GROUPS: dict[str, dict[str, Row]] = {
             " healthy, idle or dismissed", "state"),
         "registry_services_left_out": (GAUGE, "Services without their own series,"
             " because of a limit or `auth.open_metrics`", "state"),
-        "registry_services_down": (GAUGE, "Services that are down, by reason: ended,"
-            " failing or missed", "reason"),
+        "registry_services_down": (GAUGE, "Services that are down: ended (last"
+            " instance lost), failing (unhealthy, or calls fail) or missed (callers"
+            " find no instance)", "reason"),
         "registry_services_failed_over": (GAUGE, "Degraded services that fail over to"
             " the datacenter `to`", "to"),
         "registry_link_services_needed": (GAUGE, "Services that run only in the linked"
             " datacenter, and had local callers in the last hour", "sync"),
-        "registry_services_unserved": (GAUGE, "Services whose calls fail, plus unknown"
-            " names that callers ask for; excludes services that expect 0 instances"),
+        "registry_services_unserved": (GAUGE, "Services whose calls fail, or that are"
+            " requested but do not exist; excludes services that expect 0 instances"),
         "registry_instances_failed": (GAUGE, "Lost or unhealthy instances; excludes"
             " services that are dismissed or expect 0 instances"),
         "registry_service_down": (GAUGE, "1 for each service that is down; at most 200"
             " series", "service_name"),
-        "registry_service_down_together": (GAUGE, "Size of the group of services that"
-            " went down within one minute; only the largest group is shown, if it has"
-            " at least 5 services", "service_name"),
+        "registry_service_down_together": (GAUGE, "For each service in the largest"
+            " group that went down within one minute: the group's size, if at least 5",
+            "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
@@ -130,9 +131,10 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
             " expired", "state"),
         "registry_sync_age_seconds": (GAUGE, "Time since a sync's copies were last"
-            " known to be current; normally at most 5 s. Namespaces without copies are"
-            " ignored. There is no series after `--once`, or for a stopped sync of"
-            " containers or files that has no undrained copies", "sync"),
+            " known to be current; normally at most 5 s. Ignores Kubernetes"
+            " namespaces without copies. Absent after `--once`, and for a stopped"
+            " sync of containers or files whose copies are all drained or gone",
+            "sync"),
         "registry_sync_copies": (GAUGE, "Copies that a sync maintains; a link to the"
             " datacenter `west` is named `@west`", "sync"),
         "registry_sync_problems": (GAUGE, "Files, containers, Kubernetes Services and"
@@ -143,10 +145,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " bytes; it exceeds the maximum while the reserve is used", "limit"),
         "registry_limit_maximum": (GAUGE, "Size of a shared limit, without its reserve",
             "limit"),
-        "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs to"
-            " `filler`, a name or prefix that may be leaking. Shown once 80% of the"
-            " limit is used, if `filler` causes at least a quarter of the recent growth"
-            " (for a per-replica limit, of the use). Names of keys and sessions are"
+        "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs"
+            " to `filler`, a name or prefix that may be leaking. Shown once 80% of"
+            " the limit is used, if `filler` causes at least a quarter of the recent"
+            " growth, or of a per-replica limit's use. Names of keys and sessions are"
             " shortened, and `auth.open_metrics` hides the name", "limit kind filler"),
     },
     "Keys and sessions": {
@@ -166,7 +168,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_locks_delayed": (GAUGE, "Locks that wait for their former holder's"
             " TTL to pass"),
         "registry_locks_limit": (GAUGE, "Maximum number of held or delayed locks;"
-            " elections may exceed it"),
+            " elections still work beyond it"),
         "registry_locks_all_delayed": (GAUGE, "1 during the first 60 s after a restore,"
             " when no lock is granted"),
         "registry_locks_granted_total": (COUNTER, "Locks granted under this leader"),
@@ -176,19 +178,20 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Requests": {
         "registry_requests_total": (COUNTER, "API requests", "method route status"),
         "registry_request_duration_seconds": (HISTOGRAM, "Time to answer a request;"
-            " excludes streams, blocking queries and the time for which a heartbeat is"
-            " held", "method route"),
-        "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path"),
+            " excludes streams, blocking queries and the delay for batching"
+            " heartbeats", "method route"),
+        "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path,"
+            " which skips the web framework"),
         "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer on the fast path;"
             " only a sample of the cached responses is timed", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
-        "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
-            " client sent or read nothing, or to make room for another user"),
+        "registry_connections_cut_off_total": (COUNTER, "Connections closed because"
+            " the client sent or read nothing, or to admit another user's connection"),
         "registry_connections_recycled_total": (COUNTER, "Connections and xDS streams"
-            " closed to rebalance clients, because they were old or the leader was"
-            " busy", "cause"),
+            " closed to rebalance clients, because of their age or a busy leader",
+            "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_handshakes_waiting": (GAUGE, "TLS connections that wait for their"
             " handshake to begin"),
@@ -209,7 +212,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " did not read"),
     },
     "Other protocols": {
-        "registry_consul_queries": (GAUGE, "Cached responses to Consul's reads"),
+        "registry_consul_queries": (GAUGE, "Cached responses of the Consul API"),
         "registry_consul_query_bytes": (GAUGE, "Memory for Consul query responses"),
         "registry_host_names": (GAUGE, "Host names that this replica resolves for DNS"
             " and xDS"),
@@ -246,8 +249,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Tokens": {
         "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
             " file"),
-        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire soon, or have"
-            " just expired"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use whose past or future expiry"
+            " is within 14 days, or a third of their lifetime if that is shorter"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
             " because their token was removed or has expired", "reason"),
     },
@@ -300,7 +303,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Read replicas": {
         "registry_is_read_replica": (GAUGE, "1 on a read replica, 0 on a member"),
         "registry_read_replicas": (GAUGE, "Read replicas connected to this member"),
-        "registry_read_replicas_fed": (GAUGE, "Read replicas that this member feeds"),
+        "registry_read_replicas_fed": (GAUGE, "Read replicas that get their changes"
+            " from this member"),
         "registry_read_replica_lag": (GAUGE, "Entries that a connected read replica has"
             " not applied yet", "read_replica"),
     },
@@ -319,8 +323,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " or from another cluster"),
         "registry_raft_peers_refused_total": (COUNTER, "Peers that were refused when"
             " they connected"),
-        "registry_raft_rollbacks_found_total": (COUNTER, "Times that this replica's"
-            " disk was found rolled back"),
+        "registry_raft_rollbacks_found_total": (COUNTER, "Times that this replica"
+            " found its disk reverted to an older state"),
         "registry_raft_links_up": (GAUGE, "Open connections to peers"),
         "registry_raft_links_rejected_total": (COUNTER, "Connections rejected at the"
             " Raft port"),
@@ -351,17 +355,17 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When a backup was last"
             " taken from this replica or a read replica; 0 if none since this replica"
             " started"),
-        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a client, such"
-            " as curl, last downloaded a backup without confirming it; 0 if none since"
-            " this replica started"),
+        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a client"
+            " such as curl last downloaded a backup without confirming that it was"
+            " saved; 0 if none since this replica started"),
     },
     "Leases and health checks": {
         "registry_leases": (GAUGE, "Leases that the leader tracks"),
         "registry_evictions_total": (COUNTER, "Registrations that the leader removed",
             "cause"),
-        "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because too"
-            " many leases expired or copies failed at once"),
-        "registry_leases_silent": (GAUGE, "Expiring leases and failed copies while"
+        "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because"
+            " too many leases expired or too many copies became unreachable at once"),
+        "registry_leases_silent": (GAUGE, "Instances that stay listed only because"
             " evictions are on hold; excludes drained instances, and services that"
             " expect 0 instances"),
         "registry_expiry_postponed_seconds_total": (COUNTER, "Time by which an overload"
@@ -375,22 +379,23 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
-        "registry_health_checks_delegated": (GAUGE, "Passing checks that worker"
-            " processes repeat by themselves"),
+        "registry_health_checks_delegated": (GAUGE, "Checks that worker processes"
+            " repeat on their own while the checks pass"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
             " check has waited"),
         "registry_health_checks_inconclusive": (GAUGE, "Checks that cannot run because"
             " of a problem on the leader"),
-        "registry_health_workers": (GAUGE, "Running worker processes"),
+        "registry_health_workers": (GAUGE, "Worker processes that run health checks"),
         "registry_health_worker_failures_total": (COUNTER, "Workers that died, hung or"
             " could not start"),
         "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
         "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
-        "registry_opinions_total": (COUNTER, "Results of other replicas repeating a"
-            " check that failed at the leader: given, agreed or disagreed", "result"),
-        "registry_partly_reachable": (GAUGE, "Checks that fail at the leader,"
-            " but pass at most other replicas"),
+        "registry_opinions_total": (COUNTER, "Second opinions on checks that failed"
+            " at the leader: given (sent to the leader), agreed (failed again) or"
+            " disagreed (passed)", "result"),
+        "registry_partly_reachable": (GAUGE, "Checks that fail at the leader, but"
+            " pass at a majority of the replicas"),
     },
     "Picks and breakers": {
         "registry_route_picks_total": (COUNTER, "Picks by `GET /route`; services beyond"
@@ -424,8 +429,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " were waiting"),
         "registry_report_lag_seconds": (GAUGE, "Time that the latest reported failures"
             " took to reach the Raft log"),
-        "registry_propagation_seconds": (GAUGE, "Time that the latest breaker change"
-            " took to apply"),
+        "registry_propagation_seconds": (GAUGE, "Time from proposing the latest"
+            " breaker change to applying it on the leader"),
     },
     "Logs in SAP HANA": {
         "hana_up": (GAUGE, "1 if SAP HANA accepted the last log lines"),
@@ -548,7 +553,10 @@ def _reference() -> Iterator[str]:
     yield "<!-- `make metrics` writes this page. -->\n"
     yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
     yield "The [metrics of services](#services) are the same at each replica."
-    yield "[Monitoring](../operations/monitoring.md) sets up Prometheus and alerts.\n"
+    yield "[Monitoring](../operations/monitoring.md) sets up Prometheus and alerts."
+    yield "Other pages explain the [states of services](service-states.md) and"
+    yield "[syncs](syncs.md#states),"
+    yield "and a limit's [reserve](limits.md#shared-limits).\n"
     yield "| question | metric |\n| --- | --- |"
     for question, name in FIRST_QUESTIONS.items():
         yield f"| {question} | `{name}` |"
