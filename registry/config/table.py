@@ -87,8 +87,8 @@ SETTINGS: tuple[Setting, ...] = (
         "memory_limit_mib",
         "SERVICE_REGISTRY_MEMORY_LIMIT_MIB",
         memory_mib,
-        "the replica's memory limit in MiB, if it is lower than the detected limit; 0"
-        " uses the detected limit",
+        "lowers the replica's memory limit to this many MiB; 0 uses the machine's or"
+        " cgroup's limit",
     ),
     Setting(
         "service_ttl_seconds",
@@ -152,8 +152,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks whose error pages are shown when a check fails, in addition to the"
-        " machine that registered the check",
+        "networks whose error pages are shown when a check fails; the registering"
+        " machine's pages are always shown",
     ),
     Setting(
         "health_check.tls_verify",
@@ -179,7 +179,7 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
         "when a second service registers at an address: warn, or replace the first"
-        ' service; with tokens, replacing needs `register = ["*"]`',
+        ' service; with tokens, replacing needs `register = ["*"]` or pods that log in',
     ),
     Setting(
         "consul.datacenter",
@@ -193,8 +193,8 @@ SETTINGS: tuple[Setting, ...] = (
         "consul.agent_per_machine",
         "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE",
         parse_flag,
-        "Consul's agent/ paths cover only what the calling machine has registered;"
-        " Nomad needs this",
+        "limit Consul's `agent/` API to the calling machine's registrations; Nomad"
+        " needs this",
     ),
     Setting(
         "load_balancing.strategy",
@@ -299,8 +299,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "allow running without peers, which is otherwise refused in Kubernetes or"
-        " with a node id",
+        "allow running without peers even in Kubernetes, or with cluster.node_id set",
     ),
     Setting(
         "cluster.read_replica",
@@ -325,14 +324,14 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.max_services",
         "SERVICE_REGISTRY_METRICS_MAX_SERVICES",
         count(min_count=0, max_count=10_000),
-        "how many services get their own metrics; services that are down do not count",
+        "how many services get their own metrics, in addition to those that are down",
     ),
     Setting(
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "with auth.open_metrics, the metrics also show healthy services, owners and"
-        " runbooks",
+        "show healthy services, owners and runbooks even without a token; needs"
+        " auth.open_metrics",
     ),
     Setting(
         "tls.cert_file",
@@ -351,7 +350,7 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
         "certificate authority for client certificates; each client then needs a"
-        " certificate, or a token if tokens are on",
+        " certificate; if tokens are on, a token also suffices",
     ),
     Setting(
         "hana.odata_url",
