@@ -2,6 +2,26 @@
 
 The rule only counts the turns on each side of a limit (a sign test). So it assumes no
 shape of the noise, and a wild turn counts no more than any other.
+
+- A request is within the limit once three more turns are below the limit than above it.
+- It is too slow once the sign test gives at most 2 %: 6 of 6 turns are above the limit,
+  or 8 of 9, and so on up to 16 of 21. Only this verdict fails the gate.
+- It is too near the limit to tell once six turns are below the limit, as 21 turns can
+  then no longer show that it is too slow.
+
+Further turns end after the last undecided request. Earlier requests still run, to fill
+the catalog and the caches.
+
+`tests/tools/bench/test_gate.py` tries the rule on a seeded model. On two shared cores,
+a turn's ratio has a standard deviation of about 4 %, and of 6 % for the noisiest
+requests. The model gives one turn in twenty a deviation of 30 % instead. At a limit of
+1.1, this many of 10,000 runs find one request too slow:
+
+    true ratio   with 4 %   with 6 %
+    1.00                0          0
+    1.05                0          3
+    1.15            9,425      7,024
+    1.25           10,000     10,000
 """
 
 from collections.abc import Mapping, Sequence
