@@ -100,9 +100,10 @@ class Authorization:
     The token file is read for each request, so that the token can be replaced while the
     service runs.
 
-    If any address is https, the token is never sent over http. During a migration from
-    http to https, a client lists both kinds of address. An attacker could then block
-    https to make the client send its token in plain text.
+    If any address is https, the token is not sent over http, except to addresses that
+    got it before the https address was added. During a migration from http to https, a
+    client lists both kinds of address. Without this rule, an attacker could block https
+    to make the client send its token in plain text.
     """
 
     def __init__(
@@ -127,9 +128,9 @@ class Authorization:
                 raise
             self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
-        # The http addresses from the first configuration. They have already received
-        # the token, so withholding it from them protects nothing if an https address is
-        # added later.
+        # The http addresses from the first configuration. These addresses have already
+        # received the token. So they keep getting it if an https address is added
+        # later, as withholding it would protect nothing.
         plain = () if self._is_for_https else tuple(self.urls)
         self._first_plain: tuple[str, ...] = former._first_plain if former else plain
 
@@ -165,9 +166,8 @@ class Rotation:
     """A grace period in which a refused request is retried while its token is rotated.
 
     A replica refuses a blocking request as soon as that request's secret expires, even
-    if the token file already has the next secret. Also, the file may get the next
-    secret only shortly after the old one has expired. In both cases a retry can
-    succeed.
+    if the token file already has the next secret. Also, the next secret may reach the
+    file a little after the old secret has expired. In both cases a retry can succeed.
     """
 
     def __init__(self) -> None:
@@ -210,7 +210,7 @@ def without_login(url: str) -> tuple[str, dict[str, str]]:
 def file_name(setting: str) -> str:
     """Return the path in a setting, with quotes removed and ``~`` expanded."""
     name = setting.strip().strip(_QUOTES)
-    with suppress(RuntimeError):  # The home directory cannot be found.
+    with suppress(RuntimeError):  # Raised if the home directory cannot be found.
         return name and str(Path(name).expanduser())
     return name
 
@@ -218,8 +218,8 @@ def file_name(setting: str) -> str:
 def shown_name(name: str) -> str:
     """Return a file name for a message; redact it if it may really be a secret.
 
-    The test is by length, because the tokens of other software, such as a proxy, have
-    no known prefix.
+    Any long name counts as a possible secret, because the tokens of other software,
+    such as a proxy, have no known prefix.
     """
     return name if len(name) < LONG_CHARS else redact_path(name)
 

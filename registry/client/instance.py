@@ -159,7 +159,7 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     service_name: str
     instances: int
     healthy: int
-    # If this service is blocked from its name, the name of the service that callers get
-    # instead; otherwise empty. That other service belongs to another token and had the
-    # name first, such as `shop` before `Shop` or before `shop:80`.
+    # If this service is blocked, the name of the service that callers get instead;
+    # otherwise empty. A service is blocked if another token's service had its name
+    # first: for example, `shop` blocks a later `Shop` or `shop:80`.
     barred_by: str = ""

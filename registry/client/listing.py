@@ -75,10 +75,10 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    # Some policy fields are sent beside ``policy``, and ``whole`` merges them into it.
-    # ``breaker`` has only the HTTP statuses that count as errors or are ignored, while
-    # ``breaker_settings`` has all settings of the breakers. Replicas before 0.6.0 do
-    # not send ``breaker_settings``, ``timeout_ms`` or ``explicit``.
+    # The following policy fields are sent outside ``policy``, and ``whole`` merges them
+    # into the policy. ``breaker`` has only the HTTP statuses that count as errors or
+    # are ignored, while ``breaker_settings`` has all settings of the breakers. Replicas
+    # before 0.6.0 do not send ``breaker_settings``, ``timeout_ms`` or ``explicit``.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
     timeout_ms: int = 0
@@ -131,8 +131,8 @@ class Routing(msgspec.Struct, frozen=True):
     # The monotonic time at which each instance became available, by ``host:port``. Slow
     # start counts from that time.
     since_s: Mapping[str, float] = {}
-    # The addresses at which an instance of this service was lost, or ended while it was
-    # drained. A failover must not send calls to these addresses; see
+    # The addresses where an instance of this service was lost, or where a drained
+    # instance has ended. A failover must not send calls to these addresses; see
     # ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 

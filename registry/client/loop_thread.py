@@ -72,7 +72,10 @@ class LoopThread:
             return self._running[0]
 
     def close(self, client: AsyncRegistry) -> None:
-        """Close a client and wait until it is closed. The last one ends the thread."""
+        """Close a client, and wait until it is closed.
+
+        Closing the last client also ends the loop's thread.
+        """
         with self._lock:
             if self._running is None or client not in self._clients:
                 return
@@ -152,8 +155,9 @@ class LoopThread:
 
 shared = PerProcess(LoopThread)
 # Under uWSGI, a child process normally sends a registration's heartbeats; see
-# ``Deputy``. If that process cannot start, this thread sends them. The thread is idle
-# between heartbeats, so uWSGI rarely forks while it is working.
+# ``Deputy``. If that process cannot start, this loop thread sends them, and is never
+# paused. That is rarely a problem: the thread is idle between heartbeats, so uWSGI
+# seldom forks while it is working.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())
@@ -175,8 +179,9 @@ def wait_for[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -
 
 
 def _result[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
-    # A bare lock is safe against ctrl-C. The futures of ``run_coroutine_threadsafe``
-    # are not: an interrupt can become a RuntimeError, or block the loop's thread.
+    # Wait on a plain lock, which is safe against ctrl-C. With the futures of
+    # ``run_coroutine_threadsafe``, a ctrl-C can turn into a RuntimeError, or block the
+    # loop's thread.
     done = threading.Lock()
     done.acquire()
     task: asyncio.Task[T] | None = None

@@ -146,7 +146,10 @@ class Departures:
         return True
 
     def _restore(self) -> None:
-        """Restore the former handler, if ours is installed. Only in the main thread."""
+        """Restore the former signal handler, if ours is installed.
+
+        This has no effect outside the main thread.
+        """
         is_main = threading.current_thread() is threading.main_thread()
         if is_main and signal.getsignal(signal.SIGTERM) == self._handle:
             signal.signal(signal.SIGTERM, self._before)  # type: ignore[arg-type]
@@ -225,8 +228,8 @@ class Departures:
             # otherwise call each other forever.
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             _terminate()
-            # The default action of SIGTERM does not end process 1, which is common in
-            # containers.
+            # The default action of SIGTERM does not end the process with pid 1, and
+            # programs in containers often have that pid.
             if os.getpid() == 1:
                 os._exit(128 + number)
 

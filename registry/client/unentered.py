@@ -19,8 +19,9 @@ from typing import Any, cast
 
 from registry.client import uwsgi
 
-# A warning is logged if the ``with`` block is not entered within this time. It is long,
-# as a program may do its start-up work between the call and the block.
+# A warning is logged if the ``with`` block is not entered within this time. The time is
+# generous, as a program may do its start-up work after it creates the context manager
+# and before it enters the block.
 ENTER_WITHIN_S = 30.0
 
 _log = logging.getLogger("registry.client")
@@ -39,7 +40,7 @@ def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
 
 
 class Reminder:
-    """Logs ``text`` unless ``entered`` is called in time. Each block has its own."""
+    """Logs ``text`` unless ``entered`` is called in time. One per ``with`` block."""
 
     def __init__(self, text: str, *, depth: int) -> None:
         """``depth`` is the number of stack frames from our caller to the user's code.
@@ -97,7 +98,7 @@ class _AsyncBlock(_Watched):
 
 
 def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
-    with suppress(RuntimeError):  # No loop runs.
+    with suppress(RuntimeError):  # No event loop is running in this thread.
         return asyncio.get_running_loop().call_later(ENTER_WITHIN_S, warn)
     timer = threading.Timer(ENTER_WITHIN_S, warn)
     timer.daemon = True

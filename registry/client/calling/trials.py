@@ -41,15 +41,16 @@ from registry.client.watching.view import View
 # The pause after each request for a permit, and after each report of a trial call. It
 # limits the extra load that a client puts on the registry.
 REQUEST_EACH_S = 0.25
-# The pause after a response without a permit, which is what most callers of a service
-# get.
+# The pause after a response without a permit. Most callers of a service get such a
+# response.
 NO_PERMIT_PAUSE_S = 2.0
 # The pause after a refused request for a permit: either the replica's version has no
 # permits, or the token lacks the permission to report.
 REFUSED_PAUSE_S = 60.0
 # A client is quiet if the gap between two calls exceeds QUIET_GAP_S. A quiet client
 # asks for permits only when the half-open instances have not changed for
-# QUIET_WAIT_GAPS such gaps. It then asks AHEAD_S before it expects its next call.
+# QUIET_WAIT_GAPS such gaps. It then sends its request AHEAD_S seconds before the
+# expected time of its next call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
@@ -116,8 +117,8 @@ class Trials:
         self._lock = threading.RLock()
         self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
         self._wanted: dict[View, list[Instance]] = {}
-        # The permit requests planned for a quiet client's next call: when to ask, and
-        # for which instances.
+        # The permit requests that are planned for the next call of a client that calls
+        # rarely (see QUIET_GAP_S): when to ask, and for which instances.
         self._planned: dict[View, tuple[float, list[Instance]]] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
         self._wake = asyncio.Event()
@@ -125,7 +126,7 @@ class Trials:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Start the task that fetches permits and reports, on the running loop."""
+        """On the running loop, start the task that gets permits and sends reports."""
         if self._task is None:
             self._loop = asyncio.get_running_loop()
             self._task = in_background(self._run(), name="registry trial calls")
@@ -193,11 +194,11 @@ class Trials:
     ) -> None:
         """Report the outcome of a trial call.
 
-        Normally the report names the permit. But such a report cannot say "slow" or
-        "hung", and the replica ignores it once the permit has expired. So slow, hung
-        and late calls go into the regular batched report, which names the instance by
-        its address. Calls that the caller cancelled or gave up also go into the batched
-        report.
+        Normally the report identifies the call by its permit. But such a report cannot
+        say "slow" or "hung", and the replica ignores it once the permit has expired. So
+        slow calls, hung calls and calls that outlast their permit go into the regular
+        batched report, which names the instance by its address. Calls that the caller
+        cancelled or gave up also go into the batched report.
         """
         ended = view, permit, outcome, took_s, first
         is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s
@@ -238,7 +239,8 @@ class Trials:
             for view, (at_s, instances) in list(self._planned.items()):
                 if at_s <= self._clock():
                     del self._planned[view]
-                    # Drop an earlier permit, because it would expire before the call.
+                    # Drop any earlier permit, because it would expire before the
+                    # client's next call.
                     self._services[view].permit, self._wanted[view] = None, instances
         if self._ended:
             await self._report(self._ended.popleft())

@@ -1,7 +1,7 @@
 """Keeps request bodies open, so that a request can be retried at another instance.
 
-When a request fails, aiohttp closes the file that is its body, even if nothing was
-sent.
+If a request's body is a file, aiohttp closes that file when the request fails, even if
+nothing was sent.
 """
 
 from typing import Any, Self

@@ -75,7 +75,10 @@ class Hop:
         self._jar.update_cookies(cookies, self._of_service(response.url))
 
     def status_of(self, end: aiohttp.ClientResponse | Exception) -> int:
-        """Return the instance's own status, from the final response or exception."""
+        """Return the status that the instance itself sent, even after a redirect.
+
+        ``end`` is the request's final response or exception.
+        """
         if isinstance(end, aiohttp.ClientResponse):
             url, status = end.url, end.status
         elif isinstance(end, aiohttp.ClientResponseError):

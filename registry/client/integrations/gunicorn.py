@@ -66,8 +66,8 @@ def registered(
     default to gunicorn's ``bind``. Clients in the workers use ``name`` as their caller
     name.
     """
-    # Validate the arguments and the setting now, so that an error points to the user's
-    # line.
+    # Validate the arguments and SERVICE_REGISTRY_REGISTER now, so that an error points
+    # to the line in the user's configuration file.
     claim_of(name, host, port or 0, details, new_id="")
     is_off()
     drain_s = number(drain_s, float, "drain_s")
@@ -183,7 +183,8 @@ class _Helper:
                 [sys.executable, "-P", "-c", _HELPER, *arguments],
                 pass_fds=[fd],
                 stdin=theirs.fileno(),
-                # A new session, so that only the master gets the terminal's signals.
+                # Start a new session, so that the terminal's signals reach the master
+                # but not the helper.
                 start_new_session=True,
             )
         self._link, self._sent, self._unread = ours, None, b""
@@ -196,7 +197,7 @@ class _Helper:
                 self._link.sendall(msgspec.json.encode(order) + b"\n")
 
     def _read(self, *, within_s: float) -> None:
-        """Forward the helper's log to gunicorn, until it exits or time is up."""
+        """Forward the helper's log to gunicorn until the helper exits or time is up."""
         until_s = time.monotonic() + within_s
         while self._link is not None:
             self._link.settimeout(max(0.0, until_s - time.monotonic()))

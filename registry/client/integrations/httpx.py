@@ -199,7 +199,8 @@ def _reading(call: Call) -> Iterator[None]:
 
 
 def _name(request: httpx.Request) -> UrlName:
-    # Include what httpx takes for a port, as service names may contain a colon.
+    # Use ``netloc``, not ``host``: a service name may contain a colon, and httpx
+    # mistakes the part after it for a port.
     return url_name(
         request.url.netloc.decode("ascii"), login=request.url.userinfo.decode("ascii")
     )
@@ -268,10 +269,10 @@ def _addressed(
 
 
 def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
-    """Keep the wait for a pooled connection from making ``call`` overdue.
+    """Do not count the wait for a pooled connection towards making ``call`` overdue.
 
-    If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` when the
-    request has got a connection.
+    If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` once the
+    request has a connection.
     """
     is_long = (request.extensions["timeout"].get("pool") or math.inf) >= MIN_OVERDUE_S
     if is_long and "trace" not in request.extensions:

@@ -1,11 +1,11 @@
-"""Requests to services by name, with requests.
+"""Calls services by name, with the library ``requests``.
 
     with Registry() as registry, ServiceSession(registry) as services:
         response = services.get("registry://billing/invoices", timeout=10)
 
 For a session of your own: ``session.mount("registry://", RegistryAdapter(registry))``.
 
-requests prepares only http URLs. For other schemes it drops ``params`` before an
+``requests`` prepares only http URLs. For other schemes it drops ``params`` before an
 adapter can see them. So importing this module extends ``PreparedRequest.prepare_url``
 to ``registry://`` URLs. All other URLs are treated as before.
 """
@@ -379,9 +379,9 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
 def _with_watched_stream(base: Any) -> Any:
     """Return a subclass of ``base`` whose ``stream`` passes through ``watched``.
 
-    ``stream`` must be a real method, because its ``self`` keeps the response alive in
-    ``get(url).raw.stream()``. A function stored on the response would need a reference
-    cycle for that.
+    In ``get(url).raw.stream()``, the call of ``stream`` must keep the response alive. A
+    real method does so through ``self``. A function stored on the response could do so
+    only through a reference cycle.
     """
 
     class HTTPResponse(base):  # type: ignore[misc]

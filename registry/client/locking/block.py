@@ -35,9 +35,9 @@ from registry.client.locking.locks import Locks, Run
 from registry.client.signals import DEPARTURES
 from registry.client.unentered import Reminder
 
-# A block may keep running after it was cancelled because its lock was lost. It is then
-# cancelled again after this fraction of the TTL, or shortly before the registry can
-# give the lock to another client, whichever is later.
+# If a lock is lost, its block is cancelled, but the block may keep running. It is then
+# cancelled a second time. That happens after this fraction of the TTL, or shortly
+# before the registry can give the lock to another client, whichever is later.
 AGAIN_SHARE = 1 / 5
 _SIGNAL_LOOK_S = 0.05
 

@@ -5,9 +5,9 @@
 A *contender* is one attempt to get and hold a lock. Each contender has its own id, so a
 delayed request cannot release a later grant of the same lock.
 
-Only ``release`` frees a lock before its TTL ends, because only its caller knows that
-the work has stopped. The other methods merely tell the holder to stop, and end the
-renewals.
+Only ``release`` frees a lock before its TTL ends, because only the code that calls
+``release`` knows that the work has stopped. The other methods merely tell the holder to
+stop, and end the renewals.
 """
 
 import asyncio
@@ -148,8 +148,9 @@ class Contender:
     async def acquire(self, wait_s: float | None = None) -> Lock:
         """Wait for the lock. Without ``wait_s``, wait forever, even through outages.
 
-        After ``wait_s`` it raises LockHeld or Unavailable. Raises Refused at once, and
-        ClientClosed when the client is closed or the registration leaves.
+        Raises LockHeld or Unavailable once ``wait_s`` has passed. Raises Refused at
+        once if the registry refuses the request. Raises ClientClosed when the client is
+        closed or the registration ends.
         """
         wait_s = _seconds(wait_s, "wait_s", default=math.inf)
         for group in self._groups:

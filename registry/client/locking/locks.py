@@ -17,8 +17,9 @@ class Locks:
     """Creates lock holders and waiters, and stops them when the client closes."""
 
     def __init__(self, asker: Asker, clock: Callable[[], float] = steady_s) -> None:
-        # The blocking client's loop, and its function that runs a coroutine there. None
-        # for the asyncio client. If it is set, locks need ``with``, not ``async with``.
+        # For the blocking client: its event loop, and the function that runs a
+        # coroutine on that loop. None for the asyncio client. If this is set, locks
+        # need ``with``, not ``async with``.
         self.blocking: tuple[asyncio.AbstractEventLoop, Run] | None = None
         self._requests = LockRequests(asker, clock)
         self._all = Group()

@@ -27,16 +27,17 @@ from registry.support.backoff import jittered
 # The maximum number of blocking reads with which one client watches the locks that it
 # holds. Reads for the locks that it waits for have a separate limit of the same size.
 MAX_WATCHES = 64
-# The bounds of the wait time of a blocking read of a lock. Within these bounds, a
-# waiter uses the lock's TTL. If a replica hangs, the read times out 3 s after the wait
-# time, so a waiter may get the lock about one TTL late. A holder is not affected, as it
-# also learns from its renewals that the lock is lost.
+# The shortest and the longest wait of a blocking read of a lock. A client that waits
+# for a lock uses the lock's TTL as the wait, within these bounds. If a replica hangs,
+# the read times out 3 s after the wait has ended, so the client may get the lock about
+# one TTL late. A lock's holder is not affected, as its renewals also tell it when the
+# lock is lost.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
-# The mean pause before a retry, after a failure or while a candidate's instance is
-# unlisted.
+# The mean pause before the next try. It applies after a failure, and while the instance
+# of an election's candidate is unlisted.
 PAUSE_S = 0.5
-# A replica gets this fraction of the TTL, within the two bounds, to respond. Then the
-# request is also sent to the next replica.
+# A replica has this fraction of the TTL to respond, but at least MIN_HEDGE_S and at
+# most MAX_HEDGE_S. After that time, the request is also sent to the next replica.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
 # During an outage, a release is retried in the background even after the lock's TTL.
 # One client keeps at most MAX_LATE such releases, sends requests for at most

@@ -6,9 +6,9 @@
 
 A caller may wait a long time before it gives up on a call. So a *late* call, which has
 waited for LATE_S, counts as a consecutive failure until the instance's next success.
-Late calls are not reported to the registry. With consistent hashing, they move the
-instance's routing keys elsewhere only after a call has really failed, so that a short
-pause of the instance moves no keys.
+Late calls are not reported to the registry. With consistent hashing, late calls alone
+do not move the instance's routing keys to other instances: a call must really fail
+first. So a short pause of the instance moves no keys.
 
 While a trial call waits for its response, its instance gets no other call. That holds
 whether the client's breaker or the registry's has ejected the instance. Otherwise, in a
@@ -54,7 +54,8 @@ LATE_S, MAX_LATE = 0.5, 64
 # A call that may be a long poll or an idle stream is checked for hanging only after it
 # has waited this long. The check compares it with the calls to other instances.
 HANGS_S = 30.0
-# The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.
+# An instance's first ejection lasts for the policy's ``open_ms``. The time then
+# doubles, up to this limit.
 MAX_WAIT_S = 30.0
 # An ejection lasts at least this many times as long as the failed or slow call took (up
 # to the policy's ``open_max_ms``). Otherwise a caller with a long timeout would spend
@@ -95,8 +96,7 @@ class _Ejection:
     # waiting for their responses.
     is_proven: bool
     # When the first trial call began. Every call that began since then counts as a
-    # trial call, even if it is a streaming call that ends several ejection periods
-    # later.
+    # trial call, even a streaming call that does not end until several ejections later.
     trial_s: float = math.inf
 
 
@@ -154,8 +154,8 @@ class Avoidance:
     def awaits_trial(self, key: str) -> bool:
         """True if a trial call to this registration still waits for its response.
 
-        The trial call is disregarded if it has waited for HANGS_S and the registry's
-        breaker has closed, because other trial calls must have passed meanwhile.
+        Ignore a trial call that has waited for HANGS_S if the registry's breaker has
+        closed. The closed breaker shows that other trial calls have passed meanwhile.
         """
         call = self._trials.get(key)
         entry = call and self._entries.get(call.instance.address)
@@ -169,7 +169,7 @@ class Avoidance:
     def begins_row(self, key: str) -> bool:
         """True if the instance has just failed for the second time in a row.
 
-        The result is always False once the limit of ejected instances is reached.
+        Always False if the maximum number of instances is already ejected.
         """
         record, has_room = self._records.get(key), len(self._ejections) < self._limit
         return has_room and record is not None and record.window.consecutive == 2
@@ -221,9 +221,10 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # A caller that makes one call at a time cannot have a success at another
-        # instance while it waits for this call. So if it also gave up on its previous
-        # call to this instance, count the successes since that previous call ended.
+        # A caller that makes one call at a time cannot complete a call to another
+        # instance while it waits for this call. So if the caller gave up on its
+        # previous call to this instance, also count the successes since the end of that
+        # previous call.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
@@ -266,9 +267,9 @@ class Avoidance:
                 # The connection failed. The class ``Unreachable`` handles that case.
                 return
             if compares(self._settings):
-                # A timeout points to an overload, not to a fault of the instance, if
-                # the instance has completed another call meanwhile and successful calls
-                # take nearly as long as the timeout.
+                # Blame a timeout on an overload, not on a fault of the instance, if two
+                # things hold: the instance has completed another call meanwhile, and
+                # successful calls take nearly as long as the timeout.
                 is_busy = is_timeout and has_responded and not call.has_hung
                 call.is_excused = is_busy or record.keys.excuses(call.key, now_s)
             if not call.is_excused:
@@ -333,7 +334,10 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an ejection. Return its ``is_proven``, or False if there was none."""
+        """End an instance's ejection, and return the ejection's ``is_proven``.
+
+        Return False if the instance was not ejected.
+        """
         ejection, self.changes_s = self._ejections.pop(key, None), 0.0
         if is_proven := bool(ejection and ejection.is_proven):
             _log.info("Calling %s of %s again", key, self._service)

@@ -48,7 +48,8 @@ class CallState:
     is_overdue = False
     # True while the instance waits for more of the request.
     waits_for_caller = False
-    # True if the caller has at some point not written or read for ``LONG_PAUSE_S``.
+    # True if the caller has ever paused for ``LONG_PAUSE_S`` while writing the request
+    # or reading the response.
     has_paused = False
     # True if the response body is known to be finite. Otherwise a silent body may be an
     # idle stream rather than a hung call; see ``bodies``.
@@ -81,7 +82,10 @@ class CallState:
         self.began_s = time.monotonic()
 
     def answered(self, status: int) -> None:
-        """Record the HTTP status of the response. Reading the body is not timed."""
+        """Record the response's HTTP status, and stop the call's clock.
+
+        The call's latency does not include reading the body.
+        """
         self.outcome, self.status = SUCCESS, status
         self.answered_s = time.monotonic()
 

@@ -37,7 +37,7 @@ _BY_NAME = {
     "NewConnectionError": NOT_CONNECTED,
     "ServerFingerprintMismatch": NOT_CONNECTED,
     "gaierror": NOT_CONNECTED,
-    "URLError": NOT_CONNECTED,  # urllib raises it for every connection error.
+    "URLError": NOT_CONNECTED,  # urllib raises URLError for every connection error.
     "SSLError": NOT_CONNECTED,
     # Problems on the caller's side: its connection pool is full, its proxy does not
     # work, or its request is invalid.

@@ -8,8 +8,8 @@ from registry.selection.balancing import NAMES, POLICIES
 from registry.support.names.addresses import canonical_host, host_port
 
 ROUND_ROBIN = "round_robin"
-# How long an instance is avoided after a connection to it has failed. An instance that
-# has restarted meanwhile then gets calls again.
+# How long an instance is avoided after a connection to it has failed. The time is
+# limited, so that an instance that has restarted meanwhile gets calls again.
 AVOIDED_S = 10.0
 MAX_AVOIDED = 1_000
 
@@ -80,7 +80,7 @@ class Unreachable:
             self._present = None
 
     def forget_gone(self, listed: Collection[str]) -> None:
-        """Forget doubtful addresses that are not in ``listed``.
+        """Remove the addresses that are not in ``listed`` from ``doubtful``.
 
         They get no more calls, so nothing else would ever remove them.
         """
@@ -111,7 +111,7 @@ def check_policy(name: str) -> None:
 
 
 def check_key(policy: str, key: object) -> None:
-    """Raise ValueError unless a policy can hash this key."""
+    """Raise ValueError unless this routing key is a string that is not empty."""
     if not (key and isinstance(key, str)):
         raise ValueError(f"{policy} needs a key, a string that is not empty")
 

@@ -3,12 +3,14 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-A *lane* caches the pool for one share of a traffic split. It leaves out the unreachable
-instances, and the *sick* instances, which the client's own breakers have ejected. A
-lane is valid until those instances or the service change, so most picks do not need the
-chooser. The calls that a sick instance would have got go to other instances of the same
-group and zone. Otherwise one caller's breakers could send all its calls to a canary, or
-the calls for the leader to a follower.
+The policy's routes give a call its destination groups, the chooser turns a group into a
+pool of candidates, and the balancer picks one of them. A *lane* caches the pool for one
+share of a traffic split. It leaves out the unreachable instances, and the *sick*
+instances, which the client's own breakers have ejected. A lane is valid until the
+service or the set of left-out instances changes, so most picks do not need the chooser.
+The calls that a sick instance would have got go to other instances of the same group
+and zone. Otherwise one caller's breakers could send all its calls to a canary, or send
+the calls that are meant for the service's leader to a follower.
 """
 
 import math
@@ -95,8 +97,9 @@ class _Lane(msgspec.Struct):
     # The instances to try first, usually in the caller's zone. None if no instance can
     # be picked.
     near: _Side | None = None
-    # The instances in other zones. They are set only if the caller's zone gets just the
-    # fraction ``share`` of the calls.
+    # The instances in other zones. This is set only if the calls are divided between
+    # zones: ``near`` then gets the fraction ``share`` of the calls, and ``far`` the
+    # rest.
     far: _Side | None = None
     share: float = 1.0
     # When this cached pool expires, because the weights of instances in slow start keep
@@ -272,8 +275,9 @@ class Router:
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
         # Find the instance to which the routing key hashes now. Skip this if the call's
-        # share of the traffic split has no instance and another group takes its calls:
-        # the key returns to its own share as soon as any instance there recovers.
+        # share of the traffic split has no instance, and another group takes the
+        # share's calls. In that case the key goes back to its own share as soon as any
+        # instance of that share recovers.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -286,8 +290,8 @@ class Router:
             )
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
         # Restrict the trial call to the caller's zone only if that zone has an
-        # instance. If it has none, ordinary calls also go to other zones or to a
-        # failover.
+        # instance. Otherwise ordinary calls go to other zones or to a failover service,
+        # so a trial call may, too.
         nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
         is_zoned &= any(one.zone == call.zone and not one.datacenter for one in nearest)
 
@@ -577,8 +581,8 @@ def _instance(known: model.Instance) -> Instance:
 def _wins_key(instance: Instance, owner: Instance, key: str) -> bool:
     """True if the routing key hashes to ``instance`` rather than to ``owner``.
 
-    A ring of these two is enough, as an instance's score for a key does not depend on
-    the rest of the ring.
+    It is enough to build a hash ring of just these two instances, as an instance's
+    score for a key does not depend on the rest of the ring.
     """
     ids = key_of(instance), key_of(owner)
     ring = _ring_of(ids, (instance.weight or 1, owner.weight or 1))

@@ -168,8 +168,8 @@ class Deputy:
 def _is_main_interpreter() -> bool:
     """True in the main thread of the main interpreter, where Python can fork.
 
-    Python aborts the fork of a subinterpreter, and has no public test for one. But
-    ``signal.signal`` raises ValueError there.
+    Python aborts a fork from a subinterpreter, but has no public way to detect a
+    subinterpreter. So we rely on ``signal.signal``, which raises ValueError there.
     """
     try:
         signal.signal(signal.SIGKILL, signal.SIG_DFL)
@@ -195,7 +195,8 @@ def _serve(
             _show(keeper, state)
             known = {"service_id": keeper.service_id, "port": keeper.port}
             known |= {"drain_s": keeper.drain_s, "index": keeper.index}
-            with suppress(ConnectionError):  # ``_follow`` also notices a closed socket.
+            # Ignore a closed socket here, as ``_follow`` will notice it.
+            with suppress(ConnectionError):
                 link.sendall(pickle.dumps(known))
             if not _follow(keeper, link, state):
                 _hand_over(keeper, parent)

@@ -9,11 +9,12 @@ Its standard input is a socket to the parent, with one JSON value in each line:
 
 If the parent disappears, the helper reports a crash.
 
-After an upgrade by SIGUSR2, the helpers of two masters may keep the same service id
-registered. Only the helper that exits last may deregister that id. So each helper holds
-a shared lock on one byte of the file ``locks_fd``, at an offset derived from the id.
-Checking whether the other master's pid is alive would not work: if both masters stop
-together, neither helper would deregister.
+The parent is a gunicorn master, and this process is its *helper*. After an upgrade by
+SIGUSR2, the helpers of two masters may keep the same service id registered. Only the
+helper that exits last may deregister that id. So each helper holds a shared lock on one
+byte of the file ``locks_fd``, at an offset derived from the id. Checking whether the
+other master's pid is alive would not work: if both masters stop together, neither
+helper would deregister.
 """
 
 import asyncio
@@ -105,7 +106,10 @@ async def _register(
     urls: object,
     **options: Any,
 ) -> None:
-    """Register once a worker accepts connections, then end the old registration."""
+    """Wait until a worker accepts connections, and register.
+
+    Then end the previous registration, if there is one.
+    """
     while not await _is_accepting(bind):
         await asyncio.sleep(LOOK_EVERY_S)
     sent.set()
@@ -148,8 +152,8 @@ async def _is_accepting(bind: str | list[Any]) -> bool:
     """True if a worker accepts connections. This sends no request.
 
     The kernel completes a connection even while the workers are still loading the
-    application. So this closes the sending half of the connection, and waits: only a
-    running worker then closes the other half cleanly.
+    application. So this function closes the sending half of its connection, and waits:
+    only a running worker then closes the other half cleanly.
     """
     try:
         async with asyncio.timeout(ACCEPT_WITHIN_S):

@@ -26,8 +26,8 @@ LOOKUP_S = 2.0
 # While this machine's chosen address is only a loopback or link-local address, the
 # client retries the replicas' unresolved host names at this interval.
 LOOK_AGAIN_S = 60.0
-# After this many unanswered requests for the member list (``GET /cluster``), this
-# machine's address is chosen without that list, as a proxy may be blocking just this
+# After this many unanswered requests for the member list (``GET /cluster``), the client
+# chooses this machine's address without the list. A proxy may be blocking only that
 # path.
 MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}

@@ -55,8 +55,8 @@ from registry.support.names.addresses import canonical_host, host_port
 # Timeout for the deregistration. If that fails, the lease expires. Up to half of this
 # time is spent waiting for a first registration that is still in flight.
 LEAVE_S = 3.0
-# If the instance is its service's elected leader, the leader's work gets this many
-# seconds to stop before the deregistration. The time counts towards LEAVE_S.
+# If the instance is its service's elected leader, the deregistration waits up to this
+# many seconds for the leader's work to stop. The time counts towards LEAVE_S.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
 # During an outage, a heartbeat's timeout is PATIENT_SHARE of the heartbeat interval,
@@ -178,7 +178,7 @@ class Renewal:
         self.patience_s = max(PROBE_S, self.interval_s * PATIENT_SHARE)
 
     def acknowledged(self, sent_s: float) -> float:
-        """Return when the next heartbeat is due, by the clock of ``sent_s``."""
+        """Return when the next heartbeat is due, on the same clock as ``sent_s``."""
         self._backoff.reset()
         return sent_s + self.interval_s * (1 + JITTER * self._random())
 
@@ -188,7 +188,10 @@ class Renewal:
         return min(due_s, sent_s + FIRST_S) if self._expires else due_s
 
     def failed(self, now_s: float, *, is_refused: bool) -> float:
-        """Return when to retry: after a backoff, or a full interval if refused."""
+        """Return when to retry a failed heartbeat.
+
+        That is after a backoff, or after a full interval if the registry refused it.
+        """
         if is_refused:
             return self.acknowledged(now_s)
         return now_s + self._backoff.next_s()
@@ -297,7 +300,7 @@ class Keeper:
 
     @property
     def index(self) -> int:
-        """The Raft index that a read needs to include this client's writes."""
+        """The Raft index that a read must wait for to see this client's writes."""
         return self._asker.writes.min_index
 
     @property
@@ -470,10 +473,11 @@ class Keeper:
     async def _find_host(self, own_host: OwnHost, timeout_s: float) -> str:
         """Return the address of this machine under which to register the service.
 
-        Normally that is the address that most other machines can reach. But many
-        servers listen only on 127.0.0.1. In that case, prefer an address on which the
-        service does listen, provided that the client also reaches a replica from that
-        address. Then at least this machine can call the service.
+        Normally that is the address that most other machines can reach. But the service
+        may not listen there, as many servers listen only on 127.0.0.1. In that case,
+        prefer an address on which the service does listen, provided that the client
+        also reaches a replica from that address. Then at least this machine can call
+        the service.
         """
         best = await own_host.find(timeout_s=timeout_s)
         before = self._listening
@@ -552,7 +556,7 @@ class Keeper:
         if was_listed:
             await self._drain(self.drain_s)
         # If the instance was its service's leader, wait until its work as the leader
-        # has stopped. That takes at most STOP_S, which is within LEAVE_S.
+        # has stopped. That takes at most STOP_S, which is no longer than LEAVE_S.
         if stopping:
             await asyncio.wait(stopping)
 

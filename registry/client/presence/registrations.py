@@ -84,8 +84,8 @@ class Registrations:
         If ``is_ending`` is True, the process is about to exit, and nothing is
         registered.
         """
-        # Add the registration to the set before it is sent, so that a concurrent
-        # ``close`` of the client ends this registration, too.
+        # Add the registration to ``_kept`` before sending it to the registry, so that a
+        # concurrent ``close`` of the client ends this registration, too.
         self._kept.add(keeper)
         try:
             if is_ending or self._is_closed:

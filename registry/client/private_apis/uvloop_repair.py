@@ -45,8 +45,9 @@ class _Repaired(aiohttp.TCPConnector):
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
         # Make aiohttp call ``create`` instead of the loop's ``create_connection``. To
-        # that end, pass it proxies of this connector and its loop, for this one call
-        # only. Tasks and sessions must keep seeing the real loop.
+        # do so, pass aiohttp a proxy of this connector, which has a proxy of the loop.
+        # The proxies serve only this call, as tasks and sessions must keep seeing the
+        # real loop.
         seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
         connect = aiohttp.TCPConnector._wrap_create_connection
         return await connect(seen, *arguments, **options)

@@ -2,9 +2,11 @@
 
     feed --show, confirm--> pending --one task--> files --load--> a new view
 
-A list is written only after a replica has confirmed that it is current. So a list that
-was loaded from disk is never saved again with a newer time. No call waits for a write,
-and disk errors are only logged.
+The feed passes each list to ``show``, and ``confirm`` marks it as pending. One task
+writes the pending lists to files, from which ``load`` fills a new view. A list is
+written only after a replica has confirmed that it is current. So a list that was loaded
+from disk is never saved again with a newer time. No call waits for a write, and disk
+errors are only logged.
 """
 
 import asyncio
@@ -37,10 +39,11 @@ LOAD_S = CLOSE_S = 1.0
 # The maximum number of concurrent file reads. A disk that hangs therefore blocks only
 # this many threads, plus one thread for writes.
 MAX_LOADS = 4
-# The maximum number of aliases per service. An alias is another spelling of its name in
-# a URL, such as in lower case or with a port.
+# The maximum number of aliases per service. An alias is another spelling of the
+# service's name in a URL, such as in lower case or with a port.
 MAX_ALIASES = 4
-# The log explains for at most this many services why their lists on disk were not used.
+# The maximum number of services for which the client logs why it did not use their
+# lists on disk.
 MAX_EXPLAINED = 100
 # The prefix of an alias's key. It cannot collide with a service name, as those have no
 # spaces.
@@ -105,7 +108,8 @@ class DiskCache:
         # The lists that must be deleted. None means all lists.
         self._doomed: set[str] | None = set()
         # When the registry last refused the token. Lists that were confirmed before
-        # then are not used, even if a read-only disk keeps them.
+        # that time are not used, even if their files could not be deleted from a
+        # read-only disk.
         self._refused_s = -math.inf
         self._pruned_s = -math.inf
         self._task: asyncio.Task[None] | None = None
@@ -291,8 +295,9 @@ class DiskCache:
         Python's own pool would make the process wait at exit for a disk that hangs.
         """
         loop = asyncio.get_running_loop()
-        # The blocking client pauses the threads of its loop's default executor before a
-        # fork. So on such a loop, run the job in that executor (None).
+        # Before a fork, the blocking client pauses the threads of its loop's default
+        # executor. So on that client's loop, pass None to run the job in the default
+        # executor.
         threads = None if has_lookups(loop) else self._threads
 
         async def run() -> T | None:

@@ -1,4 +1,4 @@
-"""Watches the failover services that the policy of a watched service names.
+"""Watches the failover services that are named in a watched service's policy.
 
 The view of a failover service is called a *standby*. Standbys are loaded in advance, so
 a failover also works while the registry is down. As on the replicas, failovers do not
@@ -14,9 +14,9 @@ from registry.client.background import in_background
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# A new policy takes effect once the instances of its failover services have loaded, but
-# after this time at the latest. The delay is needed because, under the new policy, the
-# failover services may be the only ones that can take calls.
+# A new policy takes effect once the instances of its failover services have loaded, or
+# after this time if they have not. The delay is needed because the new policy may leave
+# only the failover services to take calls.
 LOADING_S = 1.0
 # The pause before the next try to read a failover service that could not be read.
 AGAIN_S = 5.0

@@ -48,8 +48,8 @@ from registry.support.names.remote_names import is_remote
 SILENCE_S = 40.0
 # Timeout for a stream's first event. A replica may first need up to 5 s to catch up.
 FIRST_S = 8.0
-# If a stream has delivered no events and breaks after at least this long, a proxy is
-# probably buffering it.
+# If a stream stays open for at least this long and then breaks without having delivered
+# an event, a proxy is probably buffering it.
 HELD_BACK_S = 3.0
 # The maximum number of service names in a stream's URL. A client that watches more
 # services subscribes to all services instead.
@@ -57,8 +57,8 @@ MAX_NAMED = 100
 # The limit for the total length of the service names in a stream's request, as a
 # request line may have only 8 KiB.
 MAX_NAMED_CHARS = 7_000
-# If no events arrive, the client polls for this long before it tries a stream again.
-# The period doubles after each failed try.
+# If a stream delivers no events, the client polls for this long before it tries a
+# stream again. The period doubles after each failed try.
 POLLED_S = 60.0
 MAX_POLLED_S = 3_600.0
 # After a replica has refused the stream, the client keeps trying to open a stream for
@@ -155,8 +155,9 @@ class Feed:
         self._polled_until_s = 0.0
         # The length of the last polling period; 0 if events have arrived since then.
         self._polled_s = 0.0
-        # Since when replicas have refused the event stream; None if they accept it.
-        # ``_is_gentle`` is True while infrequent plain reads replace the stream.
+        # ``_refused_s`` is when replicas began to refuse the event stream, or None if
+        # they accept it. ``_is_gentle`` is True while the client does infrequent
+        # non-blocking reads instead of streaming.
         self._refused_s: float | None = None
         self._is_gentle = False
         # The current backoff after a refusal of the token; 0 once the token is
@@ -173,8 +174,8 @@ class Feed:
         self.on_news: Callable[[Collection[str]], None] = lambda _: None
         self._is_streaming = False
         # True if a service was added, or a newer list was read, after the stream was
-        # opened. The stream's events must then be ignored: its ``reset`` event would
-        # empty the list of a service that the stream does not cover.
+        # opened. The stream's events must then be ignored, because a ``reset`` event
+        # would empty the list of any service that the stream does not cover.
         self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
@@ -192,8 +193,8 @@ class Feed:
         view = View(name, self._freshness, self._remove)
         listing = first if isinstance(first, Listing) else first.listing()
         is_new = name not in self._views
-        # All views share one ``Freshness``. Only the first view may set it, because
-        # reading this service says nothing about the age of the other views' lists.
+        # All views share one ``Freshness``. Set it only when the first view is added: a
+        # read of one service says nothing about the age of the other views' lists.
         if not self._views:
             age_s = 0 if isinstance(first, Listing) else time.time() - first.confirmed_s
             self._freshness.heard(is_live=listing is first, ago_s=max(0, age_s))
@@ -228,10 +229,10 @@ class Feed:
                 self._confirm([name])
 
     def compare(self, name: str, listing: Listing, url: str) -> None:
-        """Apply a list that was read from ``url`` because calls are failing.
+        """Apply a list that was read from ``url`` after calls to the service failed.
 
-        Reconnect the stream if its replica has missed a change, or if the read had to
-        fail over from that replica to another.
+        Reconnect the event stream if the stream has missed a change, or if the list
+        came from a different replica than the stream does.
         """
         if name not in self._views:
             return
@@ -256,8 +257,8 @@ class Feed:
             self._mirror.put(name, listing)
             if (listing.policy.whole(), listing.defaults) != before:
                 # The read and the stream disagree about the policy. During an upgrade,
-                # they may come from replicas of different versions, of which only one
-                # sends policies. Start a new stream at this index.
+                # they may come from replicas of different versions, and one version may
+                # not send policies. Start a new stream at the read's index.
                 self._min_index = listing.index
                 self._reconnect()
 
@@ -273,7 +274,7 @@ class Feed:
     def renamed(self) -> None:
         """Reconnect under the client's new caller name. Any thread may call it."""
         if (task := self._task) is not None:
-            with suppress(RuntimeError):  # The loop is closed.
+            with suppress(RuntimeError):  # Raised if the loop is closed.
                 task.get_loop().call_soon_threadsafe(self._end_stream)
 
     async def close(self) -> None:
@@ -300,8 +301,9 @@ class Feed:
             self._task.cancel()
             self._task = None
         elif views <= self._caches and not self._is_closed:
-            # The service has only cache views left, or none. Reconnect, so that the
-            # registry stops counting the client as its caller.
+            # The service has no views left, or only views that ``call`` uses as its
+            # cache. Reconnect, so that the registry stops counting the client as a
+            # caller of the service.
             self._end_stream()
 
     def _used(self) -> list[str]:
@@ -364,7 +366,8 @@ class Feed:
                 self._on_lost(url, error)
             finally:
                 self._note_streaming(is_streaming=False)
-                if self._span is span:  # Otherwise another task has replaced this one.
+                # Clean up only if no other task has replaced this one.
+                if self._span is span:
                     self._span = None
                     self._mirror.discard_block()
             if is_silent:
@@ -452,7 +455,8 @@ class Feed:
                     for event in parser.feed(data):
                         if not self._take(event, url):
                             return
-                    # A stream counts as working only after its first whole block.
+                    # A stream counts as working only after it has delivered a whole
+                    # block (all the events of one log index).
                     if self._mirror.last_id:
                         is_heard = True
                         self._note_streaming(is_streaming=True)
@@ -502,8 +506,8 @@ class Feed:
     def _path(self) -> str:
         options = [("service", name) for name in sorted(self._views)]
         if len(options) > MAX_NAMED or len(urlencode(options)) > MAX_NAMED_CHARS:
-            # Too many names for the URL, so ask for all services. That includes the
-            # services of other datacenters only with ``datacenter=*``.
+            # There are too many names for the URL, so ask for all services.
+            # ``datacenter=*`` is needed to include the services of other datacenters.
             options = [("datacenter", "*")] if any(map(is_remote, self._views)) else []
         if self._min_index and not self._mirror.last_id:
             options.append(("min_index", str(self._min_index)))
@@ -549,7 +553,7 @@ class Feed:
         raise (Busy if is_busy else ConnectionError)(f"answered {response.status}")
 
     def _take(self, event: Event, url: str) -> bool:
-        """Handle one event; return False to leave this replica."""
+        """Handle one event; return False if we must switch to another replica."""
         replicas = self._asker.replicas
         if event.kind == "age":
             age_ms = event.decoded(_Notice).age_ms

@@ -201,8 +201,8 @@ class ListFiles:
         count = total_bytes = 0
         for age_s, size, name in sorted(files):
             count, total_bytes = count + 1, total_bytes + size
-            # Only this caller's lists are deleted because of their age. Other callers
-            # that share the folder may allow a different maximum age.
+            # The age limit applies only to this caller's lists. Other callers that
+            # share the folder may allow a different maximum age.
             is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
             is_old = is_expired if name.count(".") == 1 else age_s > ABANDONED_S
             if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:

@@ -3,9 +3,10 @@
     reset ... instance, instance ... id    the whole state, then each change
               instance, gone ... id
 
-A *block* is all the events of one log index, and only its last event has an id. A block
-is applied when that id has arrived; an incomplete block has no effect. So the lists
-always show the state at one index, and the index only grows.
+Each line of the diagram is a block. A *block* is all the events of one log index, and
+only its last event has an id. A block is applied when that id has arrived; an
+incomplete block has no effect. So the lists always show the state at one index, and the
+index only grows.
 
 The first block of each stream, and each block with a ``reset``, has all policies. A
 replica of an older version sends no policies. The client then drops the policies that
@@ -123,7 +124,7 @@ class Mirror:
         return held
 
     def connecting(self, defaults: Defaults = USUAL) -> None:
-        """Expect the first block of a stream, from a replica with these defaults."""
+        """Prepare for a new stream from a replica that has these defaults."""
         self._is_first_block, self._stream_defaults = True, defaults
 
     def take(self, event: Event, now_s: float) -> set[str]:

@@ -52,7 +52,7 @@ class Listed(Protocol):
     """Receives the responses to the queries."""
 
     def __call__(self, name: str, listing: Listing, *, is_live: bool) -> None:
-        """Receive a list. ``is_live`` means that the next change arrives at once."""
+        """Receive a list. With ``is_live``, later changes will arrive without delay."""
 
 
 class InstanceList(msgspec.Struct):
@@ -153,8 +153,8 @@ class Polling:
                 await asyncio.sleep(1 / GENTLE_READS_PER_S)
 
     async def _follow(self, name: str, index: int = 0) -> None:
-        # The wait time of the blocking query that has just failed; 0 if none has
-        # failed.
+        # ``failed_s`` is the wait time of the previous blocking query if that query
+        # failed, and otherwise 0.
         failed_s = 0
         while True:
             asked_s, wait_s = now_s(), 0 if failed_s else self._wait_s

@@ -1,8 +1,8 @@
-"""Reads a service again when its calls fail or are overdue: its list may be outdated.
+"""Reads a service's instance list again when calls to it fail or are overdue.
 
-The event stream is not enough: a frozen replica looks like a replica without news until
-its stream has been silent for 40 s. A read, in contrast, switches to another replica
-after a second.
+The list may be outdated in that case. The event stream is not enough: a frozen replica
+looks like a replica without news until its stream has been silent for 40 s. A read, in
+contrast, switches to another replica after a second.
 """
 
 import asyncio

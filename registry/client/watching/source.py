@@ -85,9 +85,10 @@ class ViewSource:
 
     async def watch(self, name: str) -> View:
         """Watch a service. The client counts as its caller until the view is closed."""
-        # An unnamed client may get a name later, when it registers. It can then reopen
-        # its stream under that name, but it cannot change a read that was already
-        # recorded. So it tells the registry not to record its first read.
+        # A client without a caller name may get one later, when it registers. It can
+        # then reopen its stream under that name, but it cannot rename a read that the
+        # registry has already recorded. So an unnamed client asks the registry not to
+        # record its first read.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -140,7 +141,10 @@ class ViewSource:
 
     @contextmanager
     def noting_refusals(self, name: str = "") -> Iterator[None]:
-        """Delete all cached lists on a 401 in the block, or ``name``'s on a 403."""
+        """Delete cached lists if a request in the block is refused.
+
+        A 401 deletes all lists. A 403 deletes only the list of the service ``name``.
+        """
         try:
             yield
         except Refused as error:
@@ -182,7 +186,10 @@ class ViewSource:
     async def services(
         self, after: str, limit: int, datacenter: str = ""
     ) -> ServicePage:
-        """Return a page of services after the name ``after``, by default local ones."""
+        """Return the page of services that follows the name ``after``.
+
+        Without ``datacenter``, the page has the local services.
+        """
         query = f"?after={quote(after, safe='')}&limit={limit}"
         if datacenter:
             query += f"&datacenter={quote(datacenter, safe='')}"

@@ -94,7 +94,7 @@ def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
 
 
 class _Plan(NamedTuple):
-    """The cached destinations for one kind of call, valid while ``inputs`` is equal.
+    """The cached destinations for one kind of call, valid until ``inputs`` change.
 
     ``destinations`` lists them in the order in which they are tried, and ``by_name``
     groups them by service.
@@ -221,8 +221,8 @@ class View:
         # When the list must be read again before use. This matters only where the
         # loop's thread may be paused, as under uWSGI.
         self.fresh_until_s = 0.0
-        # The latest arguments of ``update``, and the failover services of the policy in
-        # them.
+        # The arguments of the latest call of ``update``, and the failover services
+        # named by the policy in that call.
         self._latest: _Update = (), None, (), USUAL
         self.failover: tuple[str, ...] = ()
         # True while a new policy is held back until the views of its failover services
@@ -391,7 +391,7 @@ class View:
         return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
-        """Like the wait in ``choose``: wait for these tags, but without blocking."""
+        """Wait for an instance with these tags, like ``choose`` but asynchronously."""
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
             with suppress(TimeoutError):

@@ -62,7 +62,7 @@ def down_names(context: Context, param: Parameter, incomplete: str) -> list[str]
 
 
 def dismissable_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest what ``down_names`` does, plus services that have lost instances."""
+    """Suggest the names from ``down_names``, plus services that have lost instances."""
     found = _ask_or_none(context, path_of("states", limit=MAX_OUTAGES), HealthList)
     states = found.services if found else ()
     names = {*down_names(context, param, incomplete)}
@@ -101,8 +101,9 @@ def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the prefix that all suggestions share. If a name beyond the limit
-    # lacks that prefix, fetch it too, so that the shell does not insert too much.
+    # A shell inserts the prefix that all suggestions share. If a matching name was cut
+    # off by the limit and lacks that prefix, fetch that name too. Otherwise the shell
+    # would insert too much.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
         if not other:
@@ -145,8 +146,8 @@ def machine_names(context: Context, param: Parameter, incomplete: str) -> list[s
 
 def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest locks and elections that are held, or in their lock delay."""
-    # The route requires ``after`` to be a valid name. Without its last character, the
-    # typed text sorts before every name that begins with that text.
+    # The API requires ``after`` to be a valid name. So use the typed text without its
+    # last character, which sorts before every name that begins with the typed text.
     path = path_of("locks", after=incomplete[:-1] or None)
     return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
@@ -161,7 +162,8 @@ def key_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest the keys and folders in the typed folder, without recursing."""
     page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
     names = [one.name for one in page.folders] + [one.name for one in page.keys]
-    # A shell would treat a single suggestion as complete, so add the folder's contents.
+    # A shell treats a single suggestion as the complete argument. So if the only
+    # suggestion is a folder, also suggest its contents.
     if len(names) == 1 and page.folders:
         names += key_names(context, param, names[0])
     return [] if page.next else _some(names, incomplete)

@@ -51,7 +51,8 @@ CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 # The timeout for each replica. It is short, so that a replica that hangs does not hold
 # up the command for long.
 EACH_TIMEOUT_S = 3.0
-# Behind a load balancer, the most requests that we send to reach one given member.
+# The maximum number of requests that we send through a load balancer in order to reach
+# a particular member.
 MAX_BALANCED_TRIES = 30
 NODE_HEADER = "X-Registry-Node"
 NO_REGISTRY = "it is not a service registry"
@@ -85,7 +86,10 @@ def _place_of(member: Member) -> Place:
 
 
 def connection_to(member: Member) -> bool | str:
-    """Return whether a member is connected, or "silent" if it is but sends nothing."""
+    """Return whether a member is connected.
+
+    Return "silent" for a member that is connected, but sends nothing.
+    """
     return member.connected and (is_heard(True, member.contact_age_ms) or "silent")
 
 
@@ -148,7 +152,7 @@ class ClusterState:
 
     @property
     def leader(self) -> str | None:
-        """The newest leader, by Raft term, that any replica is in contact with."""
+        """The leader that replicas are in contact with. The highest Raft term wins."""
         heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
@@ -231,7 +235,7 @@ def cluster_state(
 def _ask_readers(
     asked: list[Replica], urls: list[str], timeout_s: float = EACH_TIMEOUT_S
 ) -> tuple[Replica, ...]:
-    """Query the read replicas that ``asked`` contains, or lists as connected.
+    """Query the read replicas in ``asked``, and those that it reports as connected.
 
     Read replicas may all advertise the same load balancer. So try the IP address that a
     member sees first, then the advertised URL, and last a URL at which some read
@@ -528,8 +532,9 @@ def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
     if first.status or not second_url:
         return first
     second = _as_member(member.node_id, ask_one(Place(second_url)))
-    # If both fail, report the second failure only if its host name resolves here, and
-    # the first address was missing or led to a closed port of our own machine.
+    # If both addresses fail, report the first failure. Report the second instead if the
+    # second host name resolves here, and the first address was missing or led to a
+    # closed port of our own machine.
     is_known = not second.reason.startswith(UNKNOWN_HOST)
     is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
     return second if second.status or is_better else first
@@ -544,7 +549,8 @@ def _as_member(node_id: str, answer: Replica) -> Replica:
 def _second_url(member: Member) -> str:
     """For a member with a loopback URL, make a URL from the host of its Raft address.
 
-    Empty if the member's own URL works from anywhere, or if that host is this machine.
+    Empty if the member's URL is not a loopback URL, or if its Raft address is a
+    loopback address, too.
     """
     own, url = own_replica.settings(), urlsplit(member.http)
     # A replica that its peers refuse does not know their Raft addresses, so fall back

@@ -1,9 +1,9 @@
 """Reads and writes keys for the command line, through Consul's routes.
 
 Every function raises CommandFailed if the token lacks the permission, and Unavailable
-if no replica can answer. Neither case is reported as an absent key. Every write is a
-compare-and-set on the key's index, so a repeated or late request cannot overwrite a
-newer value.
+if no replica can answer. So neither failure can be mistaken for a key that does not
+exist. Every write is a compare-and-set on the key's index, so a repeated or late
+request cannot overwrite a newer value.
 """
 
 import json
@@ -25,8 +25,8 @@ from registry.wire.keys import Keys
 
 # The largest response to read: the whole key-value store, as base64 in JSON.
 MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
-# The most tries of a write for which the caller gave no index. Such a write is tried
-# again if another client changes the key between our read and our write.
+# The maximum number of tries for a write without an index from the caller. Such a write
+# is tried again if another client changes the key between our read and our write.
 MAX_TRIES = 20
 _STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
 
@@ -101,8 +101,9 @@ def write_key(
         answer = ask_key(urls, method, key, value, cas=old.index, flags=new.flags)
         if answer.field("result") is True:
             return True
-        # A retried write fails if its first try has worked, so compare the stored
-        # value. A retried deletion needs no such check, as it returns true anyway.
+        # If the first try of a write worked, the retry fails because the index has
+        # changed. So check whether the stored value is ours. A retried deletion needs
+        # no such check, as it returns true anyway.
         may_have_worked = answer.repeated and value is not None
         if may_have_worked and new.has_content_of(read_key(urls, key)):
             return True

@@ -1,7 +1,8 @@
 """Lists that cover all services, or only those that the token may discover.
 
-A terminal gets the partial list with a note. A script would not see the note, so it
-must ask for the partial list with `--permitted`.
+If the token may not discover all services, a user at a terminal gets the partial list
+with a note. A script would not see the note, so it must ask for the partial list with
+`--permitted`.
 """
 
 import click

@@ -43,6 +43,7 @@ def _add_trouble_codes(member: Member) -> None:
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
     # Skip the address at the start of the text, as a host such as hockey:8101 would
-    # match "key". The message about a test connection starts with no address.
+    # match "key". Not every text has an address: the one about a test connection has
+    # none.
     if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

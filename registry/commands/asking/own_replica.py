@@ -1,4 +1,4 @@
-"""Finds and reaches the local replica, whose environment a command runs in.
+"""Finds and reaches the local replica, if a command runs in a replica's environment.
 
 `docker exec`, `kubectl exec` and `deploy/registry` run a command in the environment of
 a replica. There the command needs no other settings: it uses that replica's admin

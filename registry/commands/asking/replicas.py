@@ -84,8 +84,8 @@ MAX_PAUSES = 3
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
-# Once we have a stale response to fall back on, the timeout for asking each remaining
-# replica for a fresher one.
+# The timeout for asking each remaining replica for a fresher response, once we have a
+# stale response to fall back on.
 BETTER_ANSWER_S = 3.0
 # The timeout of the quick `GET /cluster` that checks whether a replica has a leader.
 LOOK_S = 1.0
@@ -166,8 +166,8 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
         )
         return explained.with_hint(f"try: {login_files.command_line('doctor')}")
     # The client library's errors do not say how to give a token to a command, so add a
-    # hint unless the message already names a token option. The text below also matches
-    # the token option for a sync's source.
+    # hint unless the message already names a token option. The substring below matches
+    # --token-file, and also the token option for a sync's source.
     is_explained = "-token-file" in error.message
     if f"({TokenRequired.code})" not in error.message:
         return error
@@ -186,7 +186,7 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
 def _lacks_leader(error: Unavailable, url: str) -> bool:
     """True if the cluster has no leader.
 
-    Asks the replicas if the error is unclear, as it is when a write merely times out.
+    If ``error`` does not show this, as when a write merely times out, ask the replicas.
     """
     tried = objects_in(error.problem.get("tried"))
     codes = {str(one["url"]): code_of_try(one) for one in tried}
@@ -240,7 +240,8 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
         token = Authorization(known, former=memory.get("token"))
     except ValueError as error:
         raise WrongSetting(str(error)) from None
-    # Look for a saved login only on the first call, whose addresses came from the user.
+    # Look for a saved login only on the first call of this function, when ``urls``
+    # holds the addresses that the user gave.
     may_log_in = "token" not in memory and memory.get(_MAY_USE_LOGIN)
     memory["token"] = token
     if may_log_in and not token.has_token and _use_login(known):
@@ -444,8 +445,8 @@ def ask(
             rotation.accepted()
             if has and has not in answer.body:
                 tried.append({"url": url, "detail": NOT_A_REGISTRY})
-            # A caller with its own ``read``, such as `snapshot save`, checks for stale
-            # data itself.
+            # If the calling code passes its own ``read``, as `snapshot save` does, it
+            # checks for stale data itself.
             elif age_ms < OLD_MS or read is not plain_http.read_answer:
                 return answer
             else:
@@ -526,7 +527,10 @@ def _say_once(topic: str, warning: str) -> None:
 def ask_pages(
     urls: list[str], *segments: str, **query: object
 ) -> list[dict[str, object]]:
-    """Read all pages of the list at a path, whose last segment names its field."""
+    """Read all pages of a list, and return its items.
+
+    The last segment of the path is also the name of the field that holds the items.
+    """
     pages = each_page(urls, *segments, **query)
     return [item for page in pages for item in page.items(segments[-1])]
 

@@ -457,8 +457,8 @@ def _with_release(urls: list[str], document: Document) -> Document:
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
     # Accept the file if its default route is absent, is the release's own route, or is
-    # the route that the release replaced. The split has kept the conditions of that
-    # replaced route.
+    # the route that the release replaced. That replaced route is rebuilt from its
+    # conditions, which the release's split has kept.
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"

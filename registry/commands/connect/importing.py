@@ -143,9 +143,9 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # The kind of source to assume if it does not respond. Assuming the kind EARLIER
-        # would reject a login or --both-ways, and that error would hide the real
-        # problem.
+        # The kind to assume if the source does not respond. With a login or
+        # --both-ways, assume Eureka: the kind EARLIER allows neither, and the error
+        # about that would hide the real problem.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))

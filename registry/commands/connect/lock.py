@@ -76,8 +76,8 @@ class _Command(click.Command):
         Otherwise `registry lock break nightly` would run `nightly`.
         """
         behind = tuple(args[args.index("--") + 1 :]) if "--" in args else ()
-        # If a command follows NAME without ``--``, report the missing ``--``, and not
-        # the command's options as unknown.
+        # If a command follows NAME without ``--``, the error must say that ``--`` is
+        # missing. Click would instead report the command's options as unknown.
         has_command = len(args) > 1 and not any(a.startswith("-") for a in args[:2])
         try:
             rest = super().parse_args(ctx, args)
@@ -154,8 +154,8 @@ def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     if not re.fullmatch(NAME_PATTERN, options.name):
         raise WrongSetting(f"NAME {NAME_RULE}")
     try:
-        # SERVICE_REGISTRY_REGISTER does not affect locks, but the library rejects a bad
-        # value.
+        # SERVICE_REGISTRY_REGISTER does not affect locks, but the library would reject
+        # an invalid value, so check it now.
         is_off()
     except ValueError as error:
         raise WrongSetting(str(error)) from None
@@ -229,8 +229,8 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
 def _not_granted(error: RegistryError, options: _Options) -> int:
     """Return the exit code if another process holds the lock, or raise CommandFailed.
 
-    A lock in its lock delay counts as an error: it has no holder, so the job would run
-    on no machine.
+    It is an error if the lock is refused because of its lock delay. Such a lock has no
+    holder, so no machine would run the job.
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
@@ -303,7 +303,7 @@ async def _first_of(*events: Awaitable[object]) -> None:
 
 
 def _stderr_is_terminal() -> bool:
-    """True if stderr is a terminal. Under cron, each line would be sent as mail."""
+    """True if stderr is a terminal. Under cron it is not, and output causes mail."""
     return os.isatty(2)
 
 

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 # File descriptors per connection: the caller's socket, the socket to its instance, and
 # an idle socket in the connection pool.
 FILES_PER_CONNECTION = 3
-# Under `registry run`, how long calls in flight may take when the proxy stops.
+# Under `registry run`, how long the proxy waits for calls in flight when it stops.
 UNDER_RUN_GRACE_S = 1.0
 _CA_BUNDLE = "SSL_CERT_FILE"
 
@@ -341,7 +341,8 @@ async def _serve(
 def _stop_with_run(stop: asyncio.Event) -> None:
     """Tell `registry run` that we are ready, and set ``stop`` when `run` exits.
 
-    Both go through stdin, which is a socket to `run`. See the module ``own_proxy``.
+    Our stdin is a socket to `run`, and is used for both purposes. See the module
+    ``own_proxy``.
     """
     loop = asyncio.get_running_loop()
 

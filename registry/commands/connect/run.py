@@ -162,8 +162,8 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # None lets the drain last while the port has connections. That is not done with
-    # --elect, because a service has no leader while its former leader drains.
+    # With None, the drain lasts as long as the port has connections. --elect does not
+    # use such a drain, because a service has no leader while its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
@@ -238,8 +238,9 @@ async def _supervise(
     file = terms.file
     folders = [str(file.path.parent)] if file.is_temporary else []
     environ[ROLE_FILE_SETTING] = str(file.path)
-    # Forward signals to the program's children only if we run in a terminal. Without
-    # --elect, the terminal itself would send them these signals.
+    # If we run in a terminal, forward the terminal's signals to all of the program's
+    # processes. With --elect, the program has its own process group, so the terminal
+    # does not send these signals to it.
     to_all = TERMINAL_SIGNALS if any(map(os.isatty, range(3))) else ()
     program = GuardedProgram(command, to_all=to_all, folders=folders)
     async with program:
@@ -343,7 +344,8 @@ async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None
 
 
 def _is_crash(code: int, received: set[int]) -> bool:
-    # A shell exits with 128 + N if signal N has ended its command.
+    # ``code`` is -N if signal N has ended the program, or 128 + N if the program is a
+    # shell and signal N has ended the shell's command.
     was_signalled = -code in received or code - 128 in received
     return code != 0 and not was_signalled and received.isdisjoint(STOP_SIGNALS)
 

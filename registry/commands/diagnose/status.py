@@ -246,8 +246,9 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     """Poll the cluster every second. Raises Unavailable if the first poll fails."""
     now = _moment(urls)
     end_notices()
-    # From now on ask all members, as the replica that --url names may stop.
-    # Keep the addresses of read replicas: the members may be out of our reach.
+    # From now on ask all members, as the replica that --url names may stop. If there
+    # are read replicas, also keep the addresses from --url, as we may not be able to
+    # reach the members.
     kept = urls if now.state.readers else []
     urls = [*kept, *(r.url for r in now.state.replicas if r.url and r.url not in kept)]
     headlines, is_shown = Headlines(REFRESH_S), is_terminal() and not as_json
@@ -255,8 +256,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
         current = current_urls(now.state, urls)[:1] if is_shown else []
         yield replace(now, as_json=as_json, services=headlines.ask(current))
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
-        # Drop the link to the moment before, or all earlier moments would stay in
-        # memory.
+        # Clear this moment's ``before``, or the chain of all earlier moments would stay
+        # in memory.
         before = replace(now, before=None)
         try:
             now = replace(_moment(urls), before=before)
@@ -269,7 +270,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
 
 
 def _moment(urls: list[str]) -> Moment:
-    # A replica that hangs must not hold up the view of the others.
+    # Use a short timeout, so that a replica that hangs does not delay showing the other
+    # replicas.
     state = cluster_state(urls, timeout_s=REFRESH_S)
     metrics, _ = metrics_of(
         state.answering, (REQUESTS, WRITES), authorization_for(urls)

@@ -248,7 +248,8 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     """
     instances, machines = answer.instances, answer.machines
     outages = _printable(answer.outages or ())
-    # The text of an outage begins with the name of its service.
+    # Skip the outages of services whose state was already printed. The text of an
+    # outage begins with the name of its service.
     names = {one.service_name for one in said}
     lines = [
         _with_advice(_reworded(one, ()) if is_terminal() else one)
@@ -368,7 +369,7 @@ def _condensed(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Reword a finding to match the service states, and drop its cause's code."""
+    """Reword a finding to match the service states; remove the code from its cause."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -403,7 +404,7 @@ def machine_line(machine: MachineSummary) -> str:
 
 
 def link_line(datacenter: str, state: str, age_s: float) -> str:
-    """Say the state and the delay of a link, as `/why` or `/syncs` shows it."""
+    """Describe a link's state and delay, given the values from `/why` or `/syncs`."""
     text = f"the link to {plain(datacenter)} is {plain(state)}"
     return f"{text}: its list was last confirmed {age(age_s * 1000)}"
 
@@ -455,7 +456,9 @@ def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
             name = f" {plain(probe.check_id)}" if probe.check_id else ""
             yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
     if is_terminal() and not is_asked_for:
-        return  # A TTL check that does not pass already has a finding.
+        # Skip the TTL checks: each one that does not pass is already shown as a
+        # finding.
+        return
     for check in one.checks or ():
         if checks_matter and check.kind == REPORTED_KIND:
             state = f"TTL check, sent by the service; it {check_words(check)}"

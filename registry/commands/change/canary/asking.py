@@ -43,7 +43,7 @@ class CanaryClient:
             consistent="true" if consistent else None,
         )
         answer = _read(self._urls, path)
-        # A call count that is lower than before means that the replica has just
+        # If the call count is lower than in the last response, the replica has just
         # restarted. In that case ask another replica, and use the response with more
         # calls.
         if self._last is not None and _calls(answer) < self._last.calls:

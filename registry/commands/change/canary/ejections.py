@@ -11,16 +11,16 @@ from math import inf, sqrt
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
 # How long to wait before blaming a canary that breakers have ejected. Breakers act
-# within a second, but the other versions' failures take longer to be counted. The wait
-# starts at the last poll before the ejection. With default settings, the first trial
-# calls have begun by its end.
+# within a second, but if the other versions fail too, their failures take longer to
+# show in the traffic metrics. The wait starts at the last poll before the ejection.
+# With default settings, the first trial calls have begun when the wait ends.
 GRACE_S = 8.0
-# How long to wait before blaming a canary that failed checks or crashes have unlisted.
-# Each instance has its own checks, which notice a shared fault at different times. A
-# crashed instance gets this long to restart.
+# How long to wait before blaming a canary whose instances are unlisted because of
+# failed checks or crashes. If a fault affects all versions, each instance's checks
+# notice it at a different time. A crashed instance also gets this long to restart.
 CHECKS_GRACE_S = 30.0
-# Another version counts as failing from this error ratio, even if its ratio has not
-# risen since the canary's ejection.
+# Another version counts as failing if its error ratio is at least this high, even if
+# the ratio has not risen since the canary's ejection.
 TROUBLE_RATIO = 0.10
 # After the other versions have failed together with the canary, the canary is not
 # blamed for this long, because one fault often causes several ejections.
@@ -60,9 +60,9 @@ class EjectionWatch:
 
 
 def unlisted_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
-    """Name what has unlisted all instances of a version.
+    """Return the cause that has taken all instances of a version off the list.
 
-    Empty if some are listed, if the cause is unknown, or during a failover.
+    Empty if some instances are listed, if the cause is unknown, or during a failover.
     """
     if own.listed or any(one.remote for one in traffic.versions):
         return ""

@@ -36,7 +36,7 @@ from registry.wire.traffic import (
 LOOK_S = 2.0
 # More than GAP_S between two responses counts as an interruption of the registry.
 # Replicas cannot write their call counts during an interruption, so the traffic metrics
-# are complete only SETTLE_S after it.
+# are incomplete until SETTLE_S after its end.
 GAP_S, SETTLE_S = 5.0, 5.0
 # A release that cannot be watched or advanced for this time is rolled back.
 MAX_SILENCE_S = 300.0
@@ -75,7 +75,8 @@ class End(Enum):
 class Decision(NamedTuple):
     """What to do next, and why.
 
-    ``pct`` is the share to set. For WAIT, it is the share that needs more instances.
+    ``pct`` is the share to set. For WAIT, it is the share for which the version still
+    has too few instances.
     """
 
     what: RolloutAction | End
@@ -85,7 +86,7 @@ class Decision(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """A version's rising shares, and the minimum and maximum time of each step."""
+    """The steps of a release: its rising shares, and each step's time limits."""
 
     version: str
     steps: tuple[float, ...]
@@ -106,10 +107,10 @@ def default_timeout_s(every_s: float) -> float:
 
 
 def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
-    """Return how many instances a share needs, at the old version's load per instance.
+    """Return how many instances a version needs to take ``pct`` percent of the calls.
 
-    Uses the highest count of old instances seen, as some may be stopped during a
-    release.
+    Each new instance should get no more load than an old instance had. Use the highest
+    count of old instances in ``answers``, as some may be stopped during a release.
     """
     counts = []
     for traffic in answers:
@@ -129,8 +130,8 @@ class Rollout:
         canary = self._own(first)
         # The share of the present step; 0 until the release has begun.
         self.pct = canary.pct if canary and _is_running(canary) else 0.0
-        # The share that we last requested, which may or may not be set. 100 means
-        # promotion.
+        # The share that we last requested. The request may or may not have taken
+        # effect. 100 means promotion.
         self.asked_pct = 0.0
         self._step_before = canary.step if canary else None
         self._has_come_up = self.pct > schedule.steps[0]
@@ -202,7 +203,8 @@ class Rollout:
         if canary is None:
             if self.pct:
                 return Decision(End.TAKEN_OVER, "somebody has replaced the split")
-            # The leader removes the split some time after a promotion.
+            # There is no canary, but the version may have been promoted already: the
+            # leader removes the split some time after a promotion.
             own = traffic.of(self._schedule.version)
             others = (one for one in traffic.versions if one is not own)
             if own.listed and own.share_pct and not any(v.instances for v in others):

@@ -58,8 +58,9 @@ class Steps:
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
-        # The version's metrics before the promotion. After the promotion, the registry
-        # may no longer treat the version as the new one.
+        # The version's last metrics from before the promotion. They are kept because,
+        # after the promotion, the registry may no longer treat this version as the
+        # canary.
         self._judged = self._seen.of(schedule.version)
         if service.unlists and not self._seen.can_unlist:
             text = f"nothing was changed, as {words.CANNOT_UNLIST}"
@@ -182,8 +183,9 @@ class Steps:
         text = (
             f"{step}: {words.metrics_text(own)}; {state}" if pct else f"{step}: {state}"
         )
-        # The topic decides whether a line is a repeat. Leave the digits out of it, as
-        # they change with every poll.
+        # A line counts as a repeat if its topic, the first argument, is unchanged.
+        # Leave the digits of ``state`` out of the topic, as they change with every
+        # poll.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
 

@@ -249,7 +249,8 @@ def _pct(one: VersionTraffic) -> str:
 
 
 def _instances(one: VersionTraffic) -> int | str:
-    # Only in a terminal: scripts expect this cell to be `N` or `N/M`.
+    # Show remote instances separately only in a terminal: scripts expect this cell to
+    # be `N` or `N/M`.
     remote = one.remote if is_terminal() else 0
     own = one.instances - remote
     here = own if one.listed == own else f"{one.listed}/{own}"

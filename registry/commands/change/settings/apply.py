@@ -198,7 +198,9 @@ def _read_back(
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
     found.unrecorded = left.unrecorded
-    if found.blocked:  # The run fails anyway, and a blocked policy still differs.
+    # Ignore the policies: a blocked policy was not written, so it is expected to
+    # differ, and the run fails anyway.
+    if found.blocked:
         left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
     else:
         found.blocked += left.blocked
@@ -304,8 +306,8 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
     if not (new.fails or new.failover):
         return True
     old = cluster.preview(urls, name, before).routes[-1]
-    # During an outage, the preview cannot show whether a new route would prolong the
-    # outage. So a changed default route is not accepted then.
+    # During an outage of the service, the preview cannot show whether a new route would
+    # prolong the outage. So a change of the default route is blocked in that case.
     is_doubtful = default_route(after) not in (None, default_route(before)) and (
         is_known(urls, name) or callers_of(urls, name).outage
     )

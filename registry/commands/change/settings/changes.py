@@ -59,8 +59,8 @@ class StoredPolicy(NamedTuple):
     policy: Policy = DEFAULT
     etag: str = ""
     release: str | None = None
-    # A policy with only the default route that was last applied, or None if not
-    # recorded.
+    # The default route that was last applied, in the form of a policy. None if the
+    # cluster has not recorded it.
     applied: Policy | None = None
 
     @property
@@ -131,8 +131,8 @@ class Difference:
     # Messages about settings in the files that cannot be applied now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # Maps a service's name to the default route that must still be recorded as applied,
-    # and to the ETag of the service's current policy.
+    # Maps a service's name to a pair: the file's default route, which the registry has
+    # yet to record as applied, and the ETag of the service's current policy.
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
@@ -212,15 +212,16 @@ def _has_replaced_shares(
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # A release's split gives 0 % to ANY, the share that names no version. A policy
-        # that has no such split, and is not automatic, was written by a person.
+        # Check whether a person wrote this policy. That is so if it is not automatic,
+        # and has no release's split. A release's split is recognized by giving 0 % to
+        # ANY, the share that names no version.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
             newer.policy
         )
-        # This case occurs if a person updated the file to the promoted version, and
-        # then the next release began.
+        # This case occurs if a person put the promoted version into the settings file,
+        # and the next release began afterwards.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
     seen = [_shares(one.policy) for one in history]
@@ -245,7 +246,8 @@ def _may_precede(
     if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
         return True
     # In a split, the canary comes last, and the other versions keep their proportions.
-    # An earlier release can be recognized by its rollback or promotion in the history.
+    # If the split belongs to an earlier release, the history shows that release's
+    # rollback or promotion.
     canary = release if release in used else [*used][-1]
     others = _shares(oldest, without=canary)
     was_running = canary == release or others in seen or {canary: 100} in seen

@@ -68,7 +68,10 @@ def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
 def _policies(
     urls: list[str], service: str | None = None
 ) -> tuple[dict[str, StoredPolicy], bool]:
-    """Return the policies, and whether the cluster records applied routes."""
+    """Return the policies, and whether the cluster can record applied routes.
+
+    An applied route is the default route that `registry apply` last took from a file.
+    """
     try:
         answers = each_page(urls, "policies", service=service, consistent="true")
         pages = [answer.read(OwnPolicies) for answer in answers]
@@ -120,7 +123,7 @@ def steps(changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
 def write(urls: list[str], step: Sequence[Change]) -> None:
     """Write one group of changes from ``steps``.
 
-    Fails if another client has changed one of its settings.
+    Fails if another client has changed a setting in the group since we read it.
     """
     match step[0]:
         case PolicyChange(name, before, after):

@@ -89,7 +89,7 @@ class Reader:
         self._defined_in: dict[str, str] = {}
 
     def error(self) -> WrongSetting:
-        """Return the error that lists the first mistakes."""
+        """Return an error that lists up to MAX_MISTAKES mistakes."""
         shown = self.mistakes[:MAX_MISTAKES]
         if len(self.mistakes) > MAX_MISTAKES:
             shown.append(f"and {len(self.mistakes) - MAX_MISTAKES} more mistakes")
@@ -125,7 +125,9 @@ class Reader:
         elif letters(section) == "keys":
             for key, given in self._entries(at, self._typed[number][section]):
                 self._add_key((*at, key), key, given)
-        else:  # This may be an unindented line of a secret value, so do not quote it.
+        # This name may be an unindented line of a secret value, so do not show it in
+        # the error.
+        else:
             self._wrong(at, "this name is neither `services` nor `keys`")
 
     def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
@@ -161,7 +163,8 @@ class Reader:
 
     def _add_key(self, at: Place, key: str, given: object) -> None:
         value = _bytes_of(given)
-        # Do not quote the key's name: it may contain the value, as in `{db:secret}`.
+        # Do not show the key's name in these errors: the name may contain the value, as
+        # in `{db:secret}`.
         if given is None:
             rule = 'use quotes (") if the value is empty, or has a # or a comma'
             self._wrong(at, f"a key has no value after `: `; {rule}")

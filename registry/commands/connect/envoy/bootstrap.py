@@ -104,9 +104,10 @@ _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
-# Selects the calls that use HTTP/1.1 between the two listeners, as the node metadata
-# PASSES_HTTP2_KEY requires. These are all calls except gRPC calls and calls with
-# non-ASCII URLs, which Envoy accepts only over HTTP/2.
+# Matches the calls that go from the public listener to an internal listener by
+# HTTP/1.1. We set PASSES_HTTP2_KEY, so a call that arrives there by HTTP/2 may also
+# reach its instance by HTTP/2. So all calls use HTTP/1.1, except those that Envoy
+# accepts only over HTTP/2: gRPC calls, and calls with non-ASCII URLs.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -350,8 +351,8 @@ def _http(
         upgrade_configs=[{"upgrade_type": "websocket"}],
         http_protocol_options={
             "ignore_http_11_upgrade": [{"safe_regex": {"regex": _NOT_WEBSOCKET}}],
-            # nginx and HAProxy's checks use HTTP/1.0 by default. HAProxy's checks also
-            # send no Host header.
+            # nginx, and the health checks of HAProxy, use HTTP/1.0 by default.
+            # HAProxy's checks also send no Host header.
             "accept_http_10": True,
             "default_host_for_http_10": default_host,
             "allow_custom_methods": True,
@@ -383,8 +384,8 @@ def _internal_cluster(service: str, kind: str) -> Document:
     name = _internal_name(service)
     listener = {"address": {"envoy_internal_address": {"server_listener_name": name}}}
     limits = ("max_connections", "max_pending_requests", "max_requests")
-    # Envoy closes a connection after 250 cancelled calls. With one call per connection
-    # at a time, that affects no other call.
+    # Envoy closes a connection after 250 cancelled calls. Allow only one call at a time
+    # on each connection, so that closing it interrupts no other call.
     http2 = {"http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS}}
     options = http_options(
         common_http_protocol_options={
@@ -408,8 +409,9 @@ def _replicas(settings: EnvoySettings) -> Document:
         "connect_timeout": "1s",
         **http_options(
             explicit_http_config={"http2_protocol_options": pings},
-            # Close the connection after a refused stream, so that it does not use up
-            # one of the replica's connections.
+            # Use each connection for only one stream. If a replica refuses the stream,
+            # the connection then closes, and no longer takes up one of the replica's
+            # connections.
             common_http_protocol_options={"max_requests_per_connection": 1},
         ),
     }
@@ -443,8 +445,8 @@ def _san_matcher(host: str) -> Document:
 
 
 def _grpc_service(settings: EnvoySettings) -> Document:
-    # Set the :authority header. Its default is the cluster's name, whose slash is not
-    # allowed.
+    # Set the :authority header. It defaults to the Envoy cluster's name, which has a
+    # slash and is therefore not a valid authority.
     target = {"cluster_name": _REPLICAS, "authority": "service-registry"}
     token = [{"key": "authorization", "value": settings.authorization}]
     metadata = token if settings.authorization else []

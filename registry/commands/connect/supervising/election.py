@@ -2,9 +2,9 @@
 
     follower --granted--> leader --lost--> follower --expiry passed: released--> ...
 
-The program may act as the leader until the expiry time that it last read from its role
-file. So the election's lock is released only after that time, or when all processes of
-the program are gone.
+Even after a loss, the program may go on acting as the leader until the expiry time that
+it last read from its role file. So the election's lock is released only after that
+time, or when all processes of the program are gone.
 """
 
 import asyncio
@@ -76,7 +76,8 @@ class Election:
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            # The watchdog may have killed the program while this process was suspended.
+            # If the lock is lost, the program counts as stopped by us: our watchdog may
+            # have killed it while this process was suspended.
             if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
                 self.has_stopped_it = True
             campaign.cancel()
@@ -133,8 +134,9 @@ class Election:
             if not is_leaving:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
-        # Wait for the drain only until the leadership expires, so that the program
-        # still has its full time between SIGTERM and SIGKILL.
+        # During a shutdown, let the instance finish its drain, but wait only until the
+        # leadership expires. The program then still has its full time between SIGTERM
+        # and SIGKILL.
         if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())
         if not (is_leaving and self._has_got_sigterm()):

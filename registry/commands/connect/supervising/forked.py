@@ -43,7 +43,8 @@ class Forked:
     ) -> None:
         for stream in filter(None, (sys.stdout, sys.stderr)):
             stream.flush()
-        # Otherwise garbage collection in either process would copy the shared pages.
+        # Without this freeze, garbage collection in either process would cause the
+        # shared memory pages to be copied.
         gc.freeze()
         self._pid = os.fork()
         if self._pid == 0:

@@ -50,8 +50,8 @@ from registry.support.wording.visible import visible
 # The exit code after the loss of a lock. 75 means "the lock is held".
 LOST = 76
 KILL_SHARE = 5 / 6
-# How long we wait for processes to exit after SIGKILL. It is the last sixth of the
-# longest TTL.
+# How long we wait for processes to exit after SIGKILL. SIGKILL is sent a sixth of the
+# TTL before the lock expires, and this is a sixth of the longest TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_POLL_S, POLL_S = 0.005, 0.25
@@ -151,7 +151,10 @@ class GuardedProgram(Program):
         return True
 
     def lend_terminal(self) -> bool:
-        """Put the program into the foreground. False if we are in the background."""
+        """Put the program into the terminal's foreground.
+
+        Return False if that is not possible, as when this process is in the background.
+        """
         if self._group and self._terminal and self._terminal.lend(self._group):
             self._send_to_all(signal.SIGCONT)
             return True
@@ -176,7 +179,8 @@ class GuardedProgram(Program):
     def has_processes(self) -> bool:
         """True if any process of the program is left."""
         if self._group and self.ended.done() and not groups_of(self._group):
-            # Kill anything that was forked during the scan, and so was missed.
+            # The scan found no process, but it can miss one that was forked during the
+            # scan. Kill any such process.
             self._send_to_all(signal.SIGKILL)
             self._forget_group()
         return bool(self._group)
@@ -223,9 +227,10 @@ class GuardedProgram(Program):
         wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
-            # This runs in the child, so the watchdog knows the pid before the program
-            # starts. Ignore SIGPIPE for the write: Python has restored its default
-            # action here, and the watchdog may just have exited.
+            # This function runs in the child, so that the watchdog knows the pid before
+            # the program starts. Ignore SIGPIPE while writing to the watchdog, which
+            # may just have exited. In the child, Python has restored SIGPIPE's default
+            # action, which would kill the process.
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -302,7 +307,7 @@ class GuardedProgram(Program):
             self._lend_terminal_later()
 
     def _lend_terminal_later(self) -> None:
-        """Poll for the terminal, as `fg` sends no signal to a job that is running."""
+        """Keep trying to lend the terminal, as `fg` does not signal a running job."""
         if not self.ended.done() and not self.lend_terminal():
             self._loop.call_later(POLL_S, self._lend_terminal_later)
 

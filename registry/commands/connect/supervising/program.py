@@ -63,8 +63,8 @@ class Program:
             tell(f"{self.command[0]}: {reason}")
             self.ended.set_result(NOT_FOUND if is_missing else NOT_EXECUTABLE)
             return False
-        # Install the handlers after the start, so that the program inherits ignored
-        # signals, as under `nohup`.
+        # Install the handlers only after the program has started. That way, signals
+        # that were ignored (as under `nohup`) stay ignored in the program.
         for number in FORWARDED_SIGNALS:
             signal.signal(number, self._on_signal)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])

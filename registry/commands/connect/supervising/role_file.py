@@ -73,8 +73,8 @@ def role_file(given: Path | None) -> Iterator[RoleFile]:
                 path = given.absolute()
                 if path.is_symlink() or (path.exists() and not path.is_file()):
                     raise WrongSetting(f"--role-file {given} must be a regular file")
-                # Lock the file: two programs that share it would both believe that they
-                # lead.
+                # Take a lock on the role file. If two programs shared the file, both
+                # would believe that they lead.
                 flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
                 claim = os.open(f"{path}.lock", flags, 0o600)
             stack.callback(os.close, claim)

@@ -22,7 +22,11 @@ class Terminal:
             return None
 
     def lend(self, group: int) -> bool:
-        """Put a group into the foreground; False while we are in the background."""
+        """Put a process group into the foreground.
+
+        Return False if that is not possible, as while this process is in the
+        background.
+        """
         with suppress(OSError):
             if os.tcgetpgrp(self._descriptor) in (os.getpgrp(), group):
                 os.tcsetpgrp(self._descriptor, group)

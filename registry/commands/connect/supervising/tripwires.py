@@ -1,9 +1,9 @@
 """Makes Linux kill process groups when this process ends, even without a watchdog.
 
 A tripwire is a pipe. When one end of a pipe closes, the kernel sends a signal to the
-owner (F_SETOWN) of the other end. This process holds both ends open, the program's
-process group is the owner of both ends, and the signal is set to SIGKILL. So it does
-not matter which end closes first when this process dies, and the program inherits no
+owner (F_SETOWN) of the other end. We set that signal to SIGKILL, and make the program's
+process group the owner of both ends. So it does not matter which end closes first when
+this process dies. This process holds both ends open, so the program inherits no
 descriptor that it could close.
 """
 

@@ -84,8 +84,8 @@ def histories(state: ClusterState) -> Iterator[Finding]:
     """Report replicas whose log has diverged, and that we could not ask directly.
 
     When logs diverge, only the side without a leader reports it in ``degraded``. The
-    leader's side refuses a diverged replica before learning its address. So we can ask
-    that replica only if --url names it.
+    replicas on the leader's side refuse a diverged replica before they learn its
+    address. So we can ask the diverged replica only if --url names it.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
         return  # `complaints` reports this case.
@@ -102,7 +102,7 @@ def histories(state: ClusterState) -> Iterator[Finding]:
 
 
 def _without(conflicts: dict[str, set[str]], gone: list[str]) -> dict[str, set[str]]:
-    """Return the conflicts that remain if the replicas in ``gone`` are emptied."""
+    """Return the conflicts left if the replicas in ``gone`` lose their data."""
     left = {one: conflicts[one] - {*gone} for one in conflicts if one not in gone}
     return {one: others for one, others in left.items() if others}
 
@@ -138,9 +138,9 @@ def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]
     """Yield each group of replicas that hold the same restored state, unchanged.
 
     ``conflicts`` are the replicas that refuse each other. A replica in Raft term 0 has
-    had no election, so nothing was written since its restore. It is then safe to keep
-    one replica of a group and to empty the others, whatever the replicas outside the
-    group hold.
+    had no election, so nothing was written since its restore. So it is safe to keep one
+    replica of a group and to wipe the group's other replicas, whatever data the
+    replicas outside the group have.
     """
     same: dict[str, list[str]] = {}
     for status in state.statuses:
@@ -150,7 +150,7 @@ def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]
 
 
 def _restored_apart(state: ClusterState, keep: str, others: list[str]) -> Finding:
-    """Advise to keep one of several equal copies, and to empty the others."""
+    """Advise keeping one replica's restored state, and wiping the other replicas."""
     text = f"the same state was restored on {in_words([keep, *others])}. Each restore"
     text = f"{text} began a cluster of its own, so they refuse each other. Nothing was"
     text = f"{text} written since"
@@ -160,7 +160,7 @@ def _restored_apart(state: ClusterState, keep: str, others: list[str]) -> Findin
 def _restores_differ(
     state: ClusterState, conflicts: Collection[str]
 ) -> Iterator[Finding]:
-    """Say how to compare restored states, if every replica in conflict holds one."""
+    """Say how to compare restored states, if all conflicting replicas were restored."""
     restored = [one for one in state.statuses if one.node_id in conflicts]
     if len(restored) < max(2, len(conflicts)) or not all(map(_first_state, restored)):
         return
@@ -219,6 +219,6 @@ def _namespace(state: ClusterState, node_ids: list[str]) -> str | None:
     for _, member in state.views:
         if (pod := _POD_URL.match(member.http)) and are_pods_of(pod["name"]):
             return pod["namespace"]
-    # Pods may advertise other addresses. Do not guess the namespace then: the command
-    # could delete the volumes of another installation.
+    # The pods advertise addresses that do not show their namespace. Do not guess it, as
+    # the suggested command could delete the volumes of another installation.
     return "NAMESPACE" if are_pods_of("service-registry") else None

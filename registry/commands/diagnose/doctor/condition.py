@@ -43,7 +43,8 @@ def behind(state: ClusterState) -> Iterator[Finding]:
         if m.connected and m.lag is not None
     }
     # Members report their index only once a second, so the leader overestimates the lag
-    # of a replica that has just started. The replica's own index corrects that.
+    # of a replica that has just started. To correct that, also compare each replica's
+    # own index with the newest index.
     newest = max((status.index for status in state.statuses), default=0)
     conflicts = conflicts_of(state)
     is_explained = state.leader is None and bool(not_running(state))
@@ -86,10 +87,11 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
 
 
 def unreported(state: ClusterState) -> Iterator[Finding]:
-    """Report values that a replica omits because it is too old or cannot read its disk.
+    """Report values that are missing from a replica's status.
 
-    If the replicas run different versions, an old replica is skipped here, as the check
-    `versions` gives the advice. A missing inode count is not a finding: 0.1.0 never
+    A replica omits a value if it is too old or cannot read its disk. If the replicas
+    run different versions, an old replica is skipped here, as the check `versions`
+    gives the advice. A missing inode count is not a finding: version 0.1.0 never
     reports it, and upgrade scripts require `doctor` to pass before they start.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
@@ -199,7 +201,8 @@ def versions(state: ClusterState) -> Iterator[Finding]:
         version = status.version or "an older version"
         ids.setdefault(f"{version} (schema {status.schema})", []).append(status.node_id)
     understood = max((status.schema for status in state.statuses), default=0)
-    # A replica that lags may not have read in its log yet that the upgrade is final.
+    # Skip replicas that have not caught up: they may not have reached the log entry
+    # that finalizes the upgrade.
     written = max((s.written_schema for s in state.statuses if s.caught_up), default=0)
     if len(ids) > 1:
         named = "; ".join(f"{listed(those)}: {name}" for name, those in ids.items())

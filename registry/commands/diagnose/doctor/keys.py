@@ -27,7 +27,7 @@ MAX_SHOWN = 5
 
 
 def open_keys(state: ClusterState) -> Iterator[Finding]:
-    """Report the replicas without tokens, once there are keys."""
+    """Report the replicas that require no token, if the key-value store has keys."""
     usage = _usage(state)
     without = [status.node_id for status in state.statuses if status.tokens is False]
     if without and usage is not None and usage.keys:

@@ -67,7 +67,7 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
         _, first = reported.setdefault((where, use.limit), (status, use))
         # Prefer the report of a replica that has seen the usage grow like a leak. A
-        # replica that has restarted since has not seen that growth.
+        # replica that restarted after the growth knows nothing of it.
         if use.looks_like_leak and not first.looks_like_leak:
             reported[where, use.limit] = status, use
     for (where, _), (status, use) in reported.items():

@@ -1,7 +1,7 @@
-"""Reports troubled services, lookups of unknown names, and failures in one place.
+"""Reports troubled services, lookups of unknown names, and clustered failures.
 
-The place can be a host or a zone. The doctor shows these notes first. They do not
-change its exit code.
+Failures are clustered if one host or zone has most of them. The doctor shows these
+notes first. They do not change its exit code.
 """
 
 import shlex
@@ -69,7 +69,7 @@ class OutageReport:
 
     @property
     def excused(self) -> set[str]:
-        """The services that are dismissed, or may be empty."""
+        """The services that an operator has dismissed, or has allowed to be empty."""
         found = self.states.services if self.states else ()
         return {one.service_name for one in found if one.is_excused}
 

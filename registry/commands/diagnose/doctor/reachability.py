@@ -31,8 +31,8 @@ NO_ANSWER = reasons.reason(TimeoutError())
 # writes, so the doctor must not advise emptying one.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
-# Maps each setting that would give us access to two texts: what we lack, and the
-# advice.
+# The keys are the settings that would give us access to a replica. Each has two texts:
+# what we lack, and the advice.
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
@@ -121,7 +121,8 @@ def silent(state: ClusterState) -> Iterator[Finding]:
         elif by := _peers_in_contact(state, replica.node_id):
             if replica.url:  # `not_asked` reports a replica without a URL.
                 yield _silent_here(state, replica, f"{listed(by)} can reach it")
-        # Otherwise `no_leader` reports the problem.
+        # If no member has responded and no leader is known, `no_leader` reports the
+        # problem instead.
         elif state.statuses or state.leader:
             yield from _down(state, replica, text)
 
@@ -155,9 +156,10 @@ def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]
 
 
 def _left_out(state: ClusterState) -> set[str]:
-    """Return the voters that are down, and missing from all others' peer settings.
+    """Return the voters that are down, and that are in no replica's peer settings.
 
-    This happens when pods or machines were removed, but their members were not.
+    This happens when pods or machines were removed, but their replicas are still
+    members of the cluster.
     """
     outdated = (status.outdated_peers for status in state.witnesses)
     return set(not_running(state)).intersection(*outdated) if state.leader else set()
@@ -166,7 +168,8 @@ def _left_out(state: ClusterState) -> set[str]:
 def _for_pod(state: ClusterState, node_id: str) -> str:
     """Return the advice for a replica that is down in Kubernetes; empty elsewhere.
 
-    Our manifests advertise names in `.svc`, so the doctor itself may run anywhere.
+    Kubernetes is recognized by the `.svc` host names that replicas advertise with our
+    manifests. So this also works if the doctor runs outside Kubernetes.
     """
     hosts = (urlsplit(member.http).hostname for _, member in state.views)
     if not any(".svc." in f"{host}." for host in hosts):
@@ -178,7 +181,7 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return, as each peer sees it, whether this replica has connected to that peer.
+    """Return each peer's answer to whether this replica has connected to it.
 
     Only connections since the peer's start count. An older peer does not report this,
     which gives UNSET.
@@ -189,8 +192,8 @@ def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
     """True if this replica's disk may have writes that the others lack.
 
-    The peers may have started on old disks, and this replica has not connected to any
-    of them since.
+    That is so if this replica has not connected to any peer since the peers started,
+    because they may have started from outdated disks.
     """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
@@ -280,9 +283,9 @@ def _unauthenticated(state: ClusterState) -> set[str]:
 
 
 def is_locked_out(status: Cluster, leader: str | None) -> bool:
-    """True if a refused key or certificate keeps this replica from the leader.
+    """True if a refused key or certificate cuts this replica off from the leader.
 
-    If no leader is known, the replica must be locked out by all other members.
+    If no leader is known, the result is True only if that applies to all other members.
     """
     others = [one for one in status.members if one.node_id != status.node_id]
     needed = [one for one in others if leader in (None, one.node_id)]
@@ -308,7 +311,7 @@ def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
 
 
 def not_asked(state: ClusterState) -> Iterator[Finding]:
-    """Report replicas that run, but that we lack the credentials or address for."""
+    """Report running replicas that we cannot ask (no credentials, or no address)."""
     missing = (r.missing_setting for r in state.replicas if r.missing_setting)
     for setting in dict.fromkeys(missing):
         closed = [r.node_id for r in state.replicas if r.missing_setting == setting]
@@ -334,8 +337,8 @@ def not_asked(state: ClusterState) -> Iterator[Finding]:
 def duplicates(state: ClusterState) -> Iterator[Finding]:
     """Report duplicate processes that use the id of a running member.
 
-    The others refuse such a process, but it takes the member's place when the member
-    restarts. We may not know its address.
+    The other replicas refuse a duplicate, but it takes the real member's place when
+    that member restarts. We may not know the duplicate's address.
     """
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
@@ -362,7 +365,8 @@ def links(state: ClusterState) -> Iterator[Finding]:
     for status, member in state.views:
         if member.node_id in conflicts.get(status.node_id, ()):
             continue
-        # A refused replica reports that itself: see `complaints`.
+        # If a replica's connection is refused, that replica reports the refusal itself:
+        # see `complaints`.
         if not member.trouble or TroubleCode.HELLO_REFUSED in member.trouble_codes:
             continue
         if frozenset((status.node_id, member.node_id)) in refused:

@@ -24,7 +24,7 @@ def is_certificate_refused(member: Member) -> bool:
 
 
 def certificates(state: ClusterState) -> Iterator[Finding]:
-    """Report certificates that other replicas refuse, now or for a new connection.
+    """Report certificates that peers refuse, or would refuse on a new connection.
 
     Both sides report a refusal, and the refusing side knows the reason best.
     """

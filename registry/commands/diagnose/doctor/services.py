@@ -158,7 +158,7 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Report healthy services that are blocked from a name, so callers miss them."""
+    """Report healthy services that callers miss because their name is blocked."""
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"
@@ -173,8 +173,9 @@ def _all_ejected(
 ) -> Iterator[ServiceNote]:
     """Report services whose healthy instances are all ejected by their breakers."""
     cut_off = Counter(one.service for one in breakers.breakers if one.state in CUT_OFF)
-    # ``cut_off`` also counts the breakers of unhealthy instances, so it only gives
-    # suspects. Each suspect is then queried to confirm it.
+    # ``cut_off`` also counts the breakers of unhealthy instances, so a high count only
+    # suggests that all healthy instances are ejected. Each such service is then queried
+    # to confirm this.
     suspects = [
         name for name, cut in cut_off.items() if 0 < healthy.get(name, 0) <= cut
     ]
@@ -189,7 +190,7 @@ def _all_ejected(
 
 
 def _machines(urls: list[str]) -> Iterator[ServiceNote]:
-    """Report machines that take instances off the list, if the replicas know any."""
+    """Report machines whose instances are off the list because of the machine."""
     with suppress(CommandFailed):
         path = "/machines?troubled=true"
         answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)
@@ -206,7 +207,7 @@ def _machines(urls: list[str]) -> Iterator[ServiceNote]:
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
     """Get the state of the first few of these services. Stop when a request fails.
 
-    The caller names the remaining services without details.
+    The calling function lists the remaining services by name only.
     """
     with suppress(CommandFailed):
         for name in names[:MAX_EXAMINED]:

@@ -18,7 +18,8 @@ from registry.wire.syncs import Sync
 
 UNKNOWN = "syncs_unknown"
 CODES = ("sync_gone", "sync_stale", "sync_problems", "default_datacenter", UNKNOWN)
-# The code of the finding with a link's state, which is shown even if all is well.
+# The code of the finding that shows a link's state. This finding appears even if all is
+# well.
 LINK = "link"
 # How many findings of one kind are shown.
 MAX_SHOWN = 5

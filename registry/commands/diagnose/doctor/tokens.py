@@ -33,7 +33,7 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def lacking_files(state: ClusterState) -> Iterator[Finding]:
-    """Report tokens files that lack an entry or issuer that stored tokens need."""
+    """Report tokens files that lack an entry or issuer required by stored tokens."""
     usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
     if ids := [
         n for n, one in usages.items() if one.entries and not one.allowed_by_file
