@@ -51,7 +51,7 @@ class Consensus(Protocol):
     async def barrier(self, *, deadline_s: float) -> int:
         """Return once every write acknowledged before this call is applied here.
 
-        Returns the index. Raises like ``propose``.
+        The result is the Raft index that has been reached. Raises like ``propose``.
         """
 
     async def read_barrier(self, *, deadline_s: float) -> int:
@@ -85,8 +85,8 @@ class Roster:
     """The members after a change. Those in ``joining`` do not vote yet.
 
     If an added replica cannot join now, one of two fields says why. ``refusal`` is the
-    error code if it and this replica reject each other's connection. ``trouble`` is set
-    if they cannot connect at all.
+    error code if the added replica and this replica reject each other's connection.
+    ``trouble`` is set if the two cannot connect at all.
     """
 
     epoch: int
@@ -97,7 +97,7 @@ class Roster:
 
 
 class AllMembers(Protocol):
-    """Queries all members, without needing a leader. Messages are up to 256 KiB."""
+    """Queries all members, even without a leader. A message has at most 256 KiB."""
 
     def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
         """Let ``handler`` answer the questions on ``topic``, each within 10 s."""
@@ -142,7 +142,10 @@ class Clock(Protocol):
     """The source of time. It is injected into everything that needs the time."""
 
     def now_s(self) -> float:
-        """Monotonic seconds; deadlines are in this time (the event loop's)."""
+        """Return the event loop's monotonic time in seconds.
+
+        Deadlines use this time.
+        """
 
     def wall_ms(self) -> int:
         """Milliseconds since the epoch, UTC. For display, not for measuring time."""
@@ -154,10 +157,11 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     kind: str
     host: str
     port: int
-    # http: a path that begins with a slash, or a URL; grpc: a service name.
+    # For an HTTP probe, this is a URL or a path that begins with a slash. For a gRPC
+    # probe, it is a service name.
     path: str
     timeout_s: float
-    # http: 0 accepts any 2xx status.
+    # The status that an HTTP probe expects. 0 accepts any 2xx status.
     expected_status: int = 0
     # The named check that the probe belongs to. It holds further options for the probe.
     check: NamedCheck | None = None
@@ -173,7 +177,7 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def work(self) -> int:
-        """The probe's cost, in plain probes. A probe with TLS or gRPC costs more."""
+        """The probe's cost, where a plain probe counts as 1. TLS and gRPC cost more."""
         if self.kind == "http":
             is_costly = self.path.startswith("https:")
         else:
@@ -191,7 +195,7 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     is_unreachable: bool = False
     # The registry itself failed, so the result says nothing about the target.
     is_inconclusive: bool = False
-    # It passed, but with a warning.
+    # The probe passed, but with a warning.
     is_warning: bool = False
     # The start of a failed response's body, if it may be stored. Never logged.
     body: str = ""
@@ -226,30 +230,33 @@ class DutyObserver(TaskObserver, Protocol):
     """Counts the results of the leader's background work. It must not block."""
 
     def observe_check(self, *, kind: str, passed: bool, latency_s: float) -> None:
-        """One probe was made by the leader's scheduler."""
+        """Count one probe that the leader's scheduler made."""
 
     def observe_evictions(self, cause: str, count: int) -> None:
-        """Registrations were evicted by ``lease_expired`` or ``deregister_after``."""
+        """Count evictions. ``cause`` is ``lease_expired`` or ``deregister_after``."""
 
     def observe_hold(self) -> None:
-        """Count one pause of evictions, made as too many leases expired at once."""
+        """Count one pause of evictions.
+
+        They pause if too many leases expire at once.
+        """
 
     def observe_opinion(self, result: str) -> None:
         """Count a failed probe that a second replica repeated (a second opinion).
 
         ``result`` is ``given`` if this replica repeated the probe. It is ``agreed`` or
-        ``disagreed`` if this replica asked another one to.
+        ``disagreed`` if this replica asked another replica to repeat the probe.
         """
 
     def observe_revivals(self, count: int) -> None:
-        """Heartbeats through this replica brought expired registrations back."""
+        """Count expired registrations that heartbeats at this replica brought back."""
 
 
 class RoutingObserver(TaskObserver, Protocol):
     """Counts picks, reports and transitions of breakers. It must not block."""
 
     def observe_pick(self, service: str, policy: str, count: int = 1) -> None:
-        """An instance of a service was picked by this policy."""
+        """Count ``count`` picks of a service's instances that used this policy."""
 
     def observe_no_instance(self, reason: str) -> None:
         """A pick failed with ``unknown_service`` or ``no_available_instance``."""

@@ -17,7 +17,7 @@ from cluster.transport.lifetimes import Lifetime
 # The two certificates of a replica, named by the port that each one protects.
 HTTP, RAFT = "http", "raft"
 # The interval between checks of the certificates. It is short, so that the warning is
-# gone when an operator looks after a renewal.
+# already gone when an operator has renewed a certificate and checks the result.
 CHECK_EVERY_S = 2.0
 SOON_S = 14 * 86_400
 # A short-lived certificate counts as expiring soon when only this share of its lifetime
@@ -85,7 +85,7 @@ class CertificateExpiry:
         }
 
     def families(self) -> Mapping[str, Mapping[str, float]]:
-        """Return the metrics, by purpose."""
+        """Return the metrics, with one value for each certificate (HTTP or Raft)."""
         return {
             "registry_certificate_ends_timestamp_seconds": {
                 purpose: one.ends_s for purpose, one in self._seen.items()

@@ -58,7 +58,10 @@ def memory_limits_bytes(root: Path) -> Iterator[int]:
 
 
 def memory_high_bytes(root: Path) -> Iterator[int]:
-    """Yield each size above which the kernel throttles: systemd's ``MemoryHigh``."""
+    """Yield each soft limit of memory (systemd's ``MemoryHigh``).
+
+    Above such a limit, the kernel throttles the process.
+    """
     for folder in _folders("memory", root):
         with suppress(OSError, ValueError):
             yield int((folder / "memory.high").read_text())

@@ -1,8 +1,8 @@
 """Limits health check workers and idle TLS connections to the spare memory.
 
 Workers and idle connections only save CPU time, so they are given up before memory
-counts as low. Like the caches, the connections may use whatever memory is spare. Probes
-in flight are limited to the same number as idle TLS connections, since each probe can
+counts as low. Like the caches, the connections may use whatever memory is spare. The
+limit on idle TLS connections also applies to probes in flight, since each probe can
 hang while it holds a TLS connection.
 """
 
@@ -29,7 +29,7 @@ def private_bytes(pid: int) -> int:
 
 
 class CheckMemory:
-    """Fits workers, probes and idle TLS connections into the spare memory.
+    """Limits check workers, probes and idle TLS connections to the spare memory.
 
     ``kept`` is the connection pool of the prober in the replica's own process.
     """
@@ -49,8 +49,8 @@ class CheckMemory:
         """Measure the workers, and release in steps whatever exceeds the limit."""
         sizes = [self._measure(pid) for pid in self._pool.pids()]
         self.workers_bytes = sum(sizes)
-        # Count each worker as at least WORKER_BYTES, since a worker that is starting
-        # will still grow.
+        # Count each worker as at least WORKER_BYTES, since a worker that has just
+        # started is still growing.
         used_bytes = replica_bytes + sum(max(size, WORKER_BYTES) for size in sizes)
         spare_bytes = int(SPARE_BELOW_SHARE * limit_bytes) - used_bytes
         max_tls = max(0, spare_bytes // KEPT_TLS_BYTES)

@@ -19,22 +19,23 @@ import gc
 from collections.abc import Callable
 
 GROWTH_PERCENT = 10
-# A freeze happens when the catalog has grown by GROWTH_PERCENT, but after at least
-# LEAST_GROWTH and at most MAX_GROWTH new registrations. Fewer than LEAST_GROWTH do not
-# slow a collection down, and more than MAX_GROWTH would.
+# A freeze happens when the catalog has grown by GROWTH_PERCENT. That growth is clamped
+# to between LEAST_GROWTH and MAX_GROWTH new registrations. Fewer than LEAST_GROWTH new
+# registrations do not slow a collection down, and more than MAX_GROWTH do.
 LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
 # The collector's thresholds for its three generations. Reference counting frees nearly
 # all garbage, so a collection mostly visits living objects, and 5,000 of them take
-# about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects a
-# registration, and they are frozen before the second generation is collected.
+# about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects per
+# registration, and those objects are frozen before the second generation is collected.
 THRESHOLDS = (5_000, 10, 50)
 
 
 def tune() -> None:
     """Collect the garbage of the imports, freeze the rest, and make collections rare.
 
-    Call it before the catalog is read: 100,000 instances add 40 ms to a collection.
+    Call this before the catalog is read, because 100,000 instances would add 40 ms to
+    the collection.
     """
     gc.collect()
     gc.freeze()
@@ -42,8 +43,8 @@ def tune() -> None:
 
 
 def _freeze() -> None:
-    # First collect the reference cycles that failed health checks leave, since frozen
-    # cycles would leak.
+    # Failed health checks leave reference cycles behind. Collect them first, because
+    # frozen cycles would leak.
     gc.collect(0)
     gc.freeze()
 

@@ -57,10 +57,10 @@ def max_probes(soft_limit: int) -> int:
     """Return how many probes may run at once, for checks or for second opinions.
 
     These probes get three quarters of the file descriptors that are set aside for
-    checks. The rest is for the fair-share reserve on top of this limit, port probes of
-    synced instances, retries and DNS. Idle connections are closed to make room for
-    probes. Worker processes do not raise the limit, since the leader must make all
-    probes itself if they fail.
+    checks. The last quarter is for port probes of synced instances, retries, DNS, and
+    the fair-share reserve, which allows some probes beyond this limit. Idle connections
+    are closed to make room for probes. Worker processes do not raise the limit, because
+    if the workers fail, the leader must make all probes itself.
     """
     return min(MAX_AT_ONCE, max(1, for_checks(soft_limit) * 3 // 4))
 

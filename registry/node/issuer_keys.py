@@ -54,7 +54,7 @@ class _Stored(msgspec.Struct):
 
     version: Literal[1]
     issuers: list[tuple[KeySource, Published]]
-    # Version 0.3.0 ignores these two fields, and writes neither.
+    # Release 0.3.0 neither reads nor writes these two fields.
     last_sources: dict[str, KeySource] | None = None
     crc32: int | None = None
 
@@ -94,7 +94,9 @@ class IssuerKeys:
         self._has_caught_up = has_caught_up
         self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
         self._published: dict[KeySource, Published] = {}
-        self._saved = self._content()  # While there are no keys, no file is needed.
+        # The empty content counts as saved, because no file is needed while there are
+        # no keys.
+        self._saved = self._content()
         self._saving = asyncio.Lock()
         self._fetched = asyncio.Event()
         if not gate.is_open:
@@ -109,8 +111,8 @@ class IssuerKeys:
     def _kept(self) -> tuple[Issuer, ...]:
         """The issuers whose keys must be kept.
 
-        Until the replica has caught up, that is every declared issuer, as token entries
-        in the log may need any of them.
+        Until the replica has caught up, that is every declared issuer, because the log
+        entries about tokens that are not applied yet may need any issuer.
         """
         tokens = self._gate.tokens
         if tokens is None or self._has_caught_up():

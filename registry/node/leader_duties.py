@@ -40,9 +40,9 @@ from registry.replication.separating import Separating
 from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 
-# The concurrency limit of health checks is divided by NEW_SHARE for the port probes of
-# newly synced instances, and by SILENT_SHARE for the port probes of instances whose
-# sync is silent.
+# The port probes of newly synced instances get 1/NEW_SHARE of the health checks'
+# concurrency limit. The port probes of instances whose sync is silent get
+# 1/SILENT_SHARE of it.
 NEW_SHARE, SILENT_SHARE = 24, 6
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
@@ -139,7 +139,7 @@ class Duties(Listener):
         add_duty("separating", self._separating.run)
 
     async def _end_leases(self) -> None:
-        # Give the lease clock time to notice the change of leader.
+        # Wait first, so that the lease clock has time to notice the change of leader.
         await asyncio.sleep(2 * EACH_S)
         try:
             await self._expiry.run()
@@ -171,6 +171,6 @@ class Duties(Listener):
 
 
 async def _end_sessions(expiry: SessionExpiry) -> None:
-    # Give the lease clock time to notice the change of leader.
+    # Wait first, so that the lease clock has time to notice the change of leader.
     await asyncio.sleep(2 * EACH_S)
     await expiry.run()

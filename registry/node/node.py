@@ -127,8 +127,9 @@ async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> i
     """Start one replica, run it until a signal to stop, and return the exit code.
 
     The replica also stops after it was removed from the cluster. It then returns the
-    exit code of a failure, so that a supervisor restarts it, and it can rejoin if it
-    was added again. A read replica whose cluster was restored returns START_OVER.
+    exit code of a failure, so that a supervisor restarts it, and it can rejoin if an
+    operator has added it to the cluster again. A read replica whose cluster was
+    restored returns START_OVER.
     """
     signals.listen()
     shipper = log_shipping.begin(config)
@@ -381,8 +382,9 @@ class RegistryNode:
     async def stop(self, hurry: asyncio.Event | None = None) -> None:
         """Hand leadership over, let clients go elsewhere, and close everything.
 
-        Clients have ``connection_drain_seconds`` for a last request on each connection,
-        unless ``hurry`` is set earlier, or there is no other replica to go to.
+        Clients have ``connection_drain_seconds`` to send a last request on each
+        connection. Setting ``hurry`` ends that time early. The time is skipped if there
+        is no other replica to go to.
         """
         drain_s = self._config.connection_drain_seconds
         if (

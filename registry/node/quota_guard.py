@@ -18,13 +18,14 @@ from registry.limits.quotas.memory_model import MIB, quota_bytes, state_bytes
 from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
-# Memory counts as short once its use exceeds SHORT_SHARE of the limit, and until it
-# falls below RELIEVED_SHARE. Caches, traffic metrics and connections do not count, as
-# they can be dropped.
+# A memory shortage begins when the use exceeds SHORT_SHARE of the limit, and ends when
+# the use falls below RELIEVED_SHARE. Caches, traffic metrics and connections do not
+# count, as they can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# Memory use must stay low for this long before the quota is restored, since it
+# Memory use must stay low for this long before the quota is restored, since the use
 # fluctuates with the number of connections. If the quota were restored at each brief
-# dip, a client that leaks data could keep writing, and `registry doctor` would miss it.
+# dip, a client that leaks data could keep writing, and `registry doctor` would miss the
+# shortage.
 RELIEVED_FOR_S = 30.0
 # The quota is never lowered below this share of the usual quota, nor below this size,
 # so that small clients can still write.

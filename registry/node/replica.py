@@ -121,7 +121,10 @@ class Rejections:
 
 
 class Replication:
-    """The replicated log. Invariant: the data directory is locked while it exists."""
+    """The replicated log.
+
+    Invariant: the data directory is locked for as long as this object exists.
+    """
 
     def __init__(self, config: Config) -> None:
         """Lock the directory and read keys. Raises StartRefused."""
@@ -254,7 +257,7 @@ _GAUGES = {
 
 
 def _locked(directory: Path, *, is_needed: bool) -> DirectoryLock:
-    """Lock the data directory. A read replica also runs where it cannot write."""
+    """Lock the data directory. A read replica does not need a writable one."""
     try:
         _make_parents(directory)
         prepare_directory(directory)
@@ -279,7 +282,8 @@ def _make_parents(directory: Path) -> None:
 
 
 def _is_at_home(directory: Path) -> bool:
-    with suppress(RuntimeError):  # This user has no home.
+    # `Path.home` raises this if the user has no home directory.
+    with suppress(RuntimeError):
         return directory.is_relative_to(Path.home())
     return False
 
@@ -342,7 +346,8 @@ def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
     if key_file is not None:
         prefix = READ_PREFIX if cluster.read_replica else PREFIX
         return SharedKeys(read_key_file(key_file, prefix), key_file)
-    # This is allowed only on loopback, which registry.config.rules enforces.
+    # Running without a key or TLS is allowed only on loopback. registry.config.rules
+    # enforces that.
     return NoSecurity()
 
 

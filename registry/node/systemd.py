@@ -16,15 +16,19 @@ from registry.replication.readiness import degraded, is_leader_silent
 
 EACH_S = 5.0
 # The watchdog timeout, which equals that of the liveness probe in
-# k8s/base/statefulset.yaml. The replica sets it at runtime. The unit file cannot, since
-# an older version under the same unit would send no pings, and be killed.
+# k8s/base/statefulset.yaml. The replica sets the timeout at runtime. If the unit file
+# set it, an older release that runs under the same unit would be killed, because it
+# sends no pings.
 HANGS_AFTER_S = 60
 
 
 async def keep_informed(
     view: Callable[[], ClusterView], environment: Mapping[str, str] = os.environ
 ) -> None:
-    """Send messages until cancelled; return at once if systemd does not listen."""
+    """Send status messages and watchdog pings to systemd, until cancelled.
+
+    Return at once if systemd does not listen for them.
+    """
     address = environment.get("NOTIFY_SOCKET", "")
     if not address:
         return

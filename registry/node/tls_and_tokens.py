@@ -75,7 +75,8 @@ class WatchedFiles:
         """Check periodically until cancelled.
 
         The checks run in a thread: ten thousand tokens take seconds to read, and a
-        volume may hang. A leader that blocked its event loop so long would be replaced.
+        volume may hang. A leader that blocked its event loop for that long would be
+        replaced.
         """
         while True:
             await asyncio.sleep(every_s)
@@ -125,7 +126,8 @@ class Protection:
         self.gate = Gate(read_tokens(self._tokens_file) if tokens_file else None)
         self.certificates: Certificates | None = None
         self._problems: dict[str, str] = {}
-        # Why clients refuse the certificate in use, if they do.
+        # If clients would refuse the certificate in use: the problem code and the
+        # reason.
         self._refused: dict[str, str] = {}
         self._flaws = NO_FLAWS
         self._watched: list[WatchedFiles] = []

@@ -116,7 +116,7 @@ def restored(
 
 
 def may_hold_secret(check: NamedCheck) -> bool:
-    """True if a check has headers, a body or a query, which responses leave out.
+    """True if a check has headers, a body or a URL query. Responses hide those.
 
     Credentials in the URL are stored as a header, so they count too.
     """
@@ -150,8 +150,9 @@ def without_moved_secrets(
 def _names_secret(check: NamedCheck) -> bool:
     """True if a check has a body, or a header or URL part that looks secret.
 
-    A harmless query or header, such as `?full=1` or `Accept`, does not count. Such a
-    check must stay an HTTP check, because a TCP check would miss HTTP errors.
+    A harmless query or header, such as `?full=1` or `Accept`, does not count. A check
+    that has only such harmless parts must stay an HTTP check, because a TCP check would
+    miss HTTP errors.
     """
     has_header = any(is_secret_header(name) for name, _ in check.headers)
     return has_header or bool(check.body) or redact_url(check.path) != check.path
@@ -218,7 +219,7 @@ def _headers(check: NamedCheck, stored: NamedCheck) -> tuple[tuple[str, str], ..
 
 
 def _target(check: NamedCheck, owner: InstanceDescription) -> object:
-    """Return the settings, other than the URL, that decide where a probe goes."""
+    """Return the settings that decide where a probe goes, apart from its URL."""
     return (
         (check.kind, check.method or "GET"),
         (canonical_host(check.host or owner.host), check.port or owner.port),

@@ -186,7 +186,8 @@ class HostAddresses(Listener):
     def of(self, host: str) -> Addresses | None:
         """Return the addresses of a host, or an empty tuple if it does not exist.
 
-        None means unknown: the name server has not answered yet, or not for minutes.
+        Return None if the addresses are unknown: the name server has never answered for
+        this host, or its last answer is minutes old.
         """
         packed = packed_address(host)
         if packed is not None:
@@ -232,7 +233,7 @@ class HostAddresses(Listener):
             return
         former = [key for host in self._hosts.values() for key in host.instances]
         # The scan starts at the end of the list, so it adds the new keys before it
-        # removes the old keys.
+        # removes the keys in ``former``.
         own = self._catalog.instances.own_keys()
         self._scan.begin(former + own + self._catalog.remote_keys())
 

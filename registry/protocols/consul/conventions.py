@@ -154,7 +154,8 @@ def error_response(
     elif isinstance(error, Unauthenticated | NotPermitted):
         status, text = 403, f"Permission denied: {text}"
     elif isinstance(error, TokenUnconfirmed) and reads_keys and is_java:
-        # Spring treats every other retryable status as "there are no keys".
+        # Use 429, because Spring treats every other retryable status as "there are no
+        # keys".
         status = 429
     elif isinstance(error, SessionRefused) or (
         status in (429, 503, 504) and _first_part(request.path) in _OF_KEYS

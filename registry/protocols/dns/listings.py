@@ -186,8 +186,8 @@ class Listings:
     ) -> list[Registration]:
         """Return the instances for an answer.
 
-        If there are more than ``MAX_INSTANCES``, take that many from a random position
-        on.
+        If there are more than ``MAX_INSTANCES``, take that many, starting at a random
+        position.
         """
 
         def is_wanted(instance: Instance) -> bool:
@@ -255,8 +255,8 @@ class Listings:
     ) -> RecordSet | None:
         weights: dict[tuple[bytes, int], float] = {}
         for registration, addresses in found:
-            # A host with IPv4 and IPv6 addresses is one instance, and must not count
-            # twice.
+            # Use only the IPv4 addresses if there are any. A host with both IPv4 and
+            # IPv6 addresses is one instance, and must not count twice.
             usable = [a for a in addresses if len(a) == 4] or addresses
             for address in usable:
                 target = (address, registration.port)

@@ -75,11 +75,12 @@ class NodeNames:
         # if the node's name and address are both the instance's host.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
-        # Maps (node name, link) to the node's descriptions, with a count for each.
+        # Maps (node name, link) to the different descriptions of that node, and counts
+        # how often each occurs.
         self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
-        # Finds the parent domains of node names that contain dots. In it, a node of the
-        # linked datacenter west is stored as `NAME@west`.
+        # Finds the parent domains of node names that contain dots. A node of a linked
+        # datacenter, such as west, is stored here as `NAME@west`.
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
         # Each callback gets the name of a node that may have been added, changed or
@@ -196,7 +197,8 @@ def _node_of(registration: Registration) -> Node | str:
 def _with_tagged(host: str, tagged_json: str) -> tuple[str, ...]:
     """Return a node's hosts.
 
-    A tagged IPv4 or IPv6 address replaces the main address if that has the same family.
+    A tagged IPv4 or IPv6 address replaces the main address if both have the same
+    address family.
     """
     try:
         tagged = orjson.loads(tagged_json)

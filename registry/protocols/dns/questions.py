@@ -159,7 +159,10 @@ def labels_of(name: bytes) -> tuple[str, ...]:
 
 @lru_cache(MAX_FORMS)
 def _form(fields: bytes) -> Form | None:
-    """Parse the bytes of a packet that remain without id, name and EDNS options."""
+    """Parse a query's fixed fields.
+
+    ``fields`` is the packet without its id, its name and its EDNS options.
+    """
     if len(fields) not in _COUNTS_BY_SIZE:
         return None
     flags, counts, kind, rdclass = _FORM.unpack_from(fields)

@@ -81,8 +81,8 @@ class RecordSet:
     def __init__(self, answers: Sequence[bytes], additional: Sequence[bytes] = ()):
         self.answers = Ring(answers)
         self.additional = Ring(additional) if additional else _EMPTY
-        # Start at random, or all replicas would put the same instance first after a
-        # change.
+        # Start at a random record. Otherwise all replicas would put the same instance
+        # first after a change.
         self._first = randrange(len(answers))
 
     @property
@@ -90,7 +90,7 @@ class RecordSet:
         return self.answers.size_bytes + self.additional.size_bytes
 
     def rotate(self) -> int:
-        """Return the record to begin with."""
+        """Advance the rotation. Return the position of the record to send first."""
         self._first = first = (self._first + 1) % self.answers.count
         return first
 
@@ -106,7 +106,8 @@ class Renderer:
         self._ttl_s = ttl_s
         self._origin = dns.name.from_text(zone)
         addresses = dns.name.from_text(ADDRESSES_LABEL, self._origin)
-        self._addresses = addresses.to_digestable()  # Without compression.
+        # In wire format, without compression.
+        self._addresses = addresses.to_digestable()
         server = f"{SERVER_LABEL}.{zone}."
         self.ns = self._of_apex("NS", server)
         # The zone is never transferred, so only the SOA record's last number matters:
@@ -116,11 +117,17 @@ class Renderer:
         )
 
     def addresses(self, addresses: Iterable[bytes]) -> RecordSet:
-        """Return A or AAAA records for the queried name. Needs at least one address."""
+        """Return A or AAAA records for the queried name.
+
+        ``addresses`` must not be empty.
+        """
         return RecordSet([self._address(_ASKED_NAME, each) for each in addresses])
 
     def services(self, weights: Mapping[tuple[bytes, int], float]) -> RecordSet:
-        """Return an SRV record for each address and port. Needs at least one."""
+        """Return an SRV record for each address and port.
+
+        ``weights`` must not be empty.
+        """
         scale = _scale_of(set(weights.values()))
         records = []
         targets: dict[bytes, bytes] = {}
@@ -153,9 +160,9 @@ def _scale_of(weights: set[float]) -> float:
     """Return the factor by which to multiply instance weights to get SRV weights.
 
     HAProxy divides SRV weights by 256, so the factor must be large enough for the
-    weights' ratio to survive that. It should be no larger, because large weights hurt
-    nginx: after a failure, an instance regains only one unit of weight per call, and a
-    consistent hash needs 160 points per unit.
+    weights' ratio to survive that. The factor should be no larger than that, because
+    large weights hurt nginx: after a failure, an instance regains only one unit of
+    weight per call, and a consistent hash needs 160 points per unit.
 
     Reduce the weights to lowest terms, and let the largest be n. The smallest SRV
     weight that HAProxy reads as n is 256 (n - 1) + 1. So 1 : 1 stays 1 : 1, and 1 : 3

@@ -66,7 +66,11 @@ class Responder:
     def over_udp(
         self, packet: bytes, own_address: bytes, client: str = "", max_bytes: int = 0
     ) -> bytes | None:
-        """Answer a query within ``max_bytes``, or else the client's UDP limit."""
+        """Answer a query that came over UDP.
+
+        The answer has at most ``max_bytes``. If that is 0, the client's UDP limit
+        applies.
+        """
         question = questions.read(packet)
         if question is None:
             return self._refuse(packet)

@@ -132,7 +132,8 @@ async def open_sockets(where: Address) -> tuple[socket.socket, socket.socket]:
         with ExitStack() as opened:
             udp = opened.enter_context(socket.socket(family, socket.SOCK_DGRAM))
             tcp = opened.enter_context(socket.socket(family, socket.SOCK_STREAM))
-            # Set this only for TCP. With UDP, it would let two replicas share the port.
+            # Set SO_REUSEADDR only for TCP. With UDP, it would let two replicas share
+            # the port.
             tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             for sock in (udp, tcp):
                 if family == socket.AF_INET6:

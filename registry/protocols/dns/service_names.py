@@ -52,11 +52,12 @@ class ServiceNames:
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
     def have_claim(self, names: Sequence[str], tag: str, sources: set[str]) -> bool:
-        """True if these services may answer for the DNS name that has this tag.
+        """True if these services may be returned for the DNS name with this tag.
 
-        They may not if another service had that DNS name first. Failover instances from
-        another datacenter get the name only if no local service has it. In that case,
-        the local services that could claim the name later are added to ``sources``.
+        Return False if another service had that DNS name first. Failover instances from
+        another datacenter get the name only if no local service has it. For such
+        instances, the local services that could claim the name later are added to
+        ``sources``.
         """
         catalog, claims = self._catalog, self._catalog.claims
         if not is_claimed(names[0], tag) or is_remote(names[0]):
@@ -80,9 +81,9 @@ class ServiceNames:
     def meant_by(self, name: str, claim: str) -> Sequence[str]:
         """Return the services that a name refers to.
 
-        If there are none, return the services with this name that have lost all their
-        instances. ``claim`` is WHOLE if the name could also be read as ``TAG.SERVICE``,
-        and SPELLING otherwise.
+        If there are none, return the former services with this name, which have lost
+        all their instances. ``claim`` is WHOLE if the name could also be read as
+        ``TAG.SERVICE``, and SPELLING otherwise.
         """
         if names := self.spellings(name):
             return names if self.have_claim(names, claim, set()) else ()

@@ -121,7 +121,7 @@ class Zone:
         self.known: Callable[[bytes], Meaning | None] = self.names.get
 
     def relative(self, labels: tuple[str, ...]) -> tuple[str, ...] | None:
-        """Return the labels in front of the zone's; None for a name outside of it."""
+        """Return a name's labels without the zone; None if it is outside the zone."""
         own = self._labels
         return labels[: -len(own)] if labels[-len(own) :] == own else None
 
@@ -160,9 +160,9 @@ class Zone:
     def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
         """Return the labels of a DNS name that hold a service name and an optional tag.
 
-        The labels are empty if the name is not about a service. The second value is the
-        kind of claim (see ``name_claims``) that a service needs for all these labels
-        together to count as its name.
+        The labels are empty if the name is not about a service. Also return a kind of
+        claim (see ``name_claims``). All these labels together count as a service's name
+        only if that service has this claim.
         """
         labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
@@ -172,7 +172,10 @@ class Zone:
         return labels if is_service else (), WHOLE
 
     def tag_in(self, name: bytes, service: str) -> str:
-        """Return the tag in a name, given one of the services from ``services_in``."""
+        """Return the tag in a queried name.
+
+        ``service`` is one of the services that ``services_in`` returned for that name.
+        """
         labels, claim = self.tag_and_service(name)
         if claim == WHOLE:
             return ".".join(labels[: -1 - service.count(".")])
@@ -188,11 +191,12 @@ class Zone:
         return ()
 
     def typos_in(self, labels: tuple[str, ...]) -> Sequence[str]:
-        """Return the mistyped service name in the labels from ``tag_and_service``.
+        """Return the service name in ``labels`` if it may be a typo, or else ().
 
-        A name counts as a typo only if it is a single label, optionally preceded by a
-        tag that a similarly named service has. Longer names come from resolvers' search
-        paths, as in ``example.com.service.consul``.
+        ``labels`` is a result of ``tag_and_service``. A name counts as a typo only if
+        it is a single label, optionally preceded by a tag that a similarly named
+        service has. Longer names come from resolvers' search paths, as in
+        ``example.com.service.consul``.
         """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
@@ -212,8 +216,8 @@ class Zone:
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
-        # If our datacenter has the default name, the host of a remote instance may
-        # contain that name too.
+        # If our datacenter has the default name, accept that name in the host of a
+        # remote instance too, besides the name of the instance's datacenter.
         if self._datacenter == UNNAMED:
             datacenters.append(UNNAMED)
         inner = scopes.without_scope(labels, datacenters)
@@ -222,7 +226,10 @@ class Zone:
         return inner
 
     def hosts_at(self, labels: tuple[str, ...], datacenter: str) -> tuple[str, ...]:
-        """Return the IP addresses and host names for labels from ``own_labels``."""
+        """Return the IP addresses and host names that a name in the zone points to.
+
+        ``labels`` is a result of ``own_labels``.
+        """
         match self._in_datacenter(labels, set(), datacenter and link_name(datacenter)):
             case bytes() as address:
                 return (str(ip_address(address)),)

@@ -76,8 +76,8 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
     if isinstance(error, NotFound) and not error.detail:
         return plain_error(error, status, _NO_SUCH_PATH)
     if status == web.HTTPNotFound.status_code:
-        # Java's clients would try to parse a body as an instance, fail, and never
-        # re-register.
+        # Send no body. Java's clients would try to parse the body as an instance, fail,
+        # and never register again.
         response = plain_error(error, status, "")
         (cause,) = bounded([text])
         cause = cause.encode("ascii", "backslashreplace").decode()
@@ -85,7 +85,8 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
         return response
     if isinstance(error, Unauthenticated):
         response = plain_error(error, status, f"{text}. {_SEND_TOKEN}")
-        # Some clients send the credentials in their URL only after this challenge.
+        # Some clients have credentials in their configured URL, but send them only
+        # after this challenge.
         response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
         return response
     if isinstance(error, RegistrationChanged | ServiceIdTaken):

@@ -112,7 +112,7 @@ def _ending_with(digest: str, text: str, max_length: int) -> str:
 
 
 def as_annotation(original: Original) -> tuple[str, str]:
-    """Return the pair for ``InstanceDescription.annotations``."""
+    """Return the key and the value to store in the registration's annotations."""
     return ANNOTATION, msgspec.json.encode(original).decode()
 
 
@@ -125,7 +125,10 @@ def original_of(described: InstanceDescription) -> Original | None:
 
 
 def machine_of(host: str, original: Original) -> tuple[str, ...]:
-    """Return the field ``machine``: the host and ``ipAddr``, if the two differ."""
+    """Return the field ``machine``: the host and ``ipAddr``.
+
+    Return () if the two are the same, or if ``ipAddr`` cannot identify a machine.
+    """
     address = original.ip_address
     if not is_host(address) or is_loopback(address) or is_wildcard(address):
         return ()

@@ -59,7 +59,7 @@ class DocsApi(Endpoints):
         answer="application/json",
     )
     async def openapi(self, request: web.Request) -> web.Response:
-        # Build it in a thread, because that takes about 50 ms of CPU time.
+        # Build the document in a thread, because that takes about 50 ms of CPU time.
         body = await asyncio.to_thread(document_text)
         return file_response(request, body, "application/json")
 
@@ -74,7 +74,7 @@ class DocsApi(Endpoints):
         return file_response(request, await asyncio.to_thread(_page), "text/html")
 
 
-# In the order of the OpenAPI document.
+# The groups of endpoints, in the order in which the OpenAPI document lists them.
 GROUPS: tuple[type[Endpoints], ...] = (
     RegistrationsApi,
     ServicesApi,

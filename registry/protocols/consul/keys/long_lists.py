@@ -23,8 +23,8 @@ class Form(NamedTuple):
     """The format in which a client wants the keys under a prefix listed."""
 
     # With None, keys are listed with their values. With a string, only key names are
-    # listed. If the string is not empty, each name is truncated after its first
-    # occurrence behind the prefix.
+    # listed. If the string is not empty, each name is truncated after the first
+    # separator that follows the prefix.
     separator: str | None
     is_pretty: bool
 

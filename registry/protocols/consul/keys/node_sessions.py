@@ -45,9 +45,9 @@ def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool
 async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Headers:
     """End the sessions of the machine that ``writer`` writes for.
 
-    The writer must already have caught up with the leader. If ``doubt`` is not empty,
-    no session is ended: it is the reason why lock holders may still be running on the
-    machine.
+    The writer must already have caught up with the leader. ``doubt`` is a reason why
+    lock holders may still be running on the machine. If it is not empty, no session is
+    ended.
 
     Return a header that explains why any sessions remain. ``GET /why`` must not show
     that explanation, because clients without permissions for keys can read ``/why``.

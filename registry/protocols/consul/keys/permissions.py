@@ -20,7 +20,8 @@ from registry.state.keys.commands import ON_TREES, STORING, WRITING, Operation, 
 from registry.support.names.prefix_patterns import matches_tree
 from registry.wire.explanations import TroubleCode
 
-# Why a client gets no keys. The npm client shows only texts below 80 characters.
+# The reasons why a client gets no keys. They are short, because the npm client shows
+# only texts of fewer than 80 characters.
 NO_TOKEN = "No token was sent, and keys and sessions need one."
 UNKNOWN_TOKEN = "The token is unknown or not valid, so it gets no keys or sessions."
 NO_PERMISSIONS = "The token has no rights for keys: it needs read_keys or write_keys."
@@ -42,7 +43,7 @@ def patterns(request: Request, permission: Permission) -> tuple[str, ...]:
 
 
 def is_hidden(request: Request, prefix: str) -> bool:
-    """True if the client may not read any possible key under a prefix.
+    """True if the client's permissions cover no key that could have this prefix.
 
     In that case the response's index must not depend on the keys under the prefix
     either, because the index would reveal which keys exist.

@@ -78,7 +78,10 @@ class SessionPaths:
     def _ties(
         self, request: Request, named: list[str], node: str, client: Client
     ) -> tuple[Tie, ...]:
-        """Find the checks on the named node first, then on the client's machine."""
+        """Look up the checks in ``named``, and return the session's ties to them.
+
+        Search the node that the request names first, and then the client's machine.
+        """
         catalog, clients = self._context.catalog, [client]
         if node not in ("", self._context.node_id):
             clients.insert(0, Client(node=node))

@@ -103,7 +103,7 @@ class TreeReads:
     async def _rendered(
         self, request: Request, tree: Tree, form: Form
     ) -> tuple[Hashable, _Rendering]:
-        """Return the rendering that this client shares, after its cache key."""
+        """Return a cache key, and the shared rendering for this client's request."""
         is_readable = permissions.readable_in(request, tree.prefix)
         key = (
             form,

@@ -51,7 +51,7 @@ from registry.state.catalog.records import instance_key
 
 # How many long responses may be rendered concurrently.
 MAX_AT_ONCE = 2
-# Load balancers only look at the status code.
+# The HTTP status for each health state. Load balancers look only at this status.
 _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
 # Ids may contain slashes. The pattern excludes the write paths, so that a GET on a
 # write path still gets the error that says to use PUT.

@@ -5,9 +5,9 @@ record such a client as fetching everything. If we recorded each name, the clien
 seem to ask for a missing service whenever a short-lived job starts or ends.
 
 Every Spring application also watches the list of all services, although it calls only a
-few. The rule above therefore applies only to clients with Go's user agent. A client
-that identifies itself with the caller header is recorded only for the services that it
-reads.
+few. Recording a client as fetching everything therefore applies only to clients with
+Go's user agent. A client that identifies itself with the caller header is recorded only
+for the services that it reads.
 """
 
 from collections.abc import Iterable

@@ -54,7 +54,7 @@ READ_BACK_WAIT_S = 1.0
 def _named(request: Request) -> Iterable[str]:
     """Return the service name in the path, without validating it.
 
-    An invalid name gets an empty list instead of an error.
+    A read of an invalid name returns an empty list instead of an error.
     """
     return (request.match_info["service_name"],)
 
@@ -112,8 +112,8 @@ class CatalogPaths:
         routes = [Route("GET", "/v1/catalog/datacenters", self._datacenters, KNOWN)]
         for path, listing in _PATHS.items():
             is_named = "{service_name}" in path
-            # Lists of all services are cached and gateways need them, so they get a
-            # priority that is not refused under load.
+            # Lists of all services get a priority at which requests are not refused
+            # under load, because these lists are cached and gateways need them.
             access = (NAMED, Priority.FIRST) if is_named else (KNOWN, Priority.WATCH)
             read = partial(self._read, listing)
             routes.append(Route("GET", path, read, *access, is_fast=True))
@@ -145,7 +145,9 @@ class CatalogPaths:
         if reads_back := _may_read_back(request, listing) and not query.is_remote:
             await self._try_barrier()
         known = await self._confirmed(request, blocking.index)
-        if query.is_remote:  # Check again: the replica may only now know the links.
+        # Check again, because the replica may have learned of the links only while it
+        # caught up.
+        if query.is_remote:
             self._require_link(request)
         with self._cache.using(query, user_of(request)) as live:
             answer = await self._cache.answer(live)
@@ -229,7 +231,8 @@ class CatalogPaths:
             name, host = agents[0]
             replica = None if name == own else (name, host_value(host))
             return structs.replace(query, node=name.lower(), replica=replica)
-        # Finding a node by ID takes a scan, so skip it if a node has this name.
+        # Finding a node by ID needs a scan. Skip the scan if a node has this text as
+        # its name.
         is_id = _NODE_ID.fullmatch(node) and not nodes.is_known(self._catalog, node)
         return structs.replace(query, is_by_id=bool(is_id))
 

@@ -34,7 +34,11 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def node(self) -> Registration:
-        """The source of the node's fields: its machine record, or else this service."""
+        """The registration that supplies the node's fields.
+
+        That is the node's machine record if there is one, or else this instance's
+        registration.
+        """
         registration = self.instance.registration
         if not self.machines:
             return registration

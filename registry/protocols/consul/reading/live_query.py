@@ -50,7 +50,8 @@ from registry.state.catalog.records import instance_key
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import datacenter_of
 
-# Consul's clients treat index 0 as an error. The log's first entry is never a command.
+# Consul's clients treat index 0 as an error, so indexes start at 1. No change has index
+# 1, because the log's first entry is never a command.
 FIRST_INDEX = 1
 # If more changes than this are waiting to be applied, the query is reloaded instead.
 MAX_PENDING = 50_000
@@ -194,7 +195,10 @@ class LiveQuery:
         self.is_loaded = False
 
     def step(self) -> bool:
-        """Work for a few microseconds. Return True to yield to the event loop."""
+        """Do a few microseconds of work.
+
+        Return True if the caller should now yield to the event loop.
+        """
         if self._round is None:
             self._round = self._catch_up()
         try:

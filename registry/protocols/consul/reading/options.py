@@ -18,7 +18,7 @@ DEFAULT_WAIT_S = 300.0
 MAX_WAIT_S = 600.0
 
 _INDEX = re.compile(r"[0-9]{1,20}")
-# Like Go's strconv.ParseBool, but in any letter case.
+# The values that Go's strconv.ParseBool accepts. We accept them in any letter case.
 _FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 
 
@@ -55,8 +55,8 @@ def duration_s(request: Request, option: str) -> float:
 def is_consistent(request: Request) -> bool:
     """Return True if the query has ``consistent``. Raises InvalidField.
 
-    ``stale`` and ``cached`` conflict with it. On their own they have no effect, because
-    such reads are our default.
+    The options ``stale`` and ``cached`` conflict with ``consistent``. Without it they
+    have no effect, because our reads are stale and cached by default.
     """
     query = request.query
     if "consistent" not in query:
@@ -109,8 +109,8 @@ def registrable(request: Request) -> tuple[str, ...]:
     """Return the names and prefixes that the client may register.
 
     If the path names a service, return only the patterns that match it in any letter
-    case. The result is part of the cache key, so all clients that may not register the
-    service then share one cached response.
+    case. The result is part of the cache key. Leaving out the other patterns lets all
+    clients that may not register this service share one cached response.
     """
     patterns = Permissions(request).services()
     if name := request.match_info.get("service_name", "").lower():

@@ -81,7 +81,8 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     registrable: tuple[str, ...] = ()
     # The names and addresses of nodes that are listed even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
-    # If ``node`` is a replica: its name and host. Instances on that host also match.
+    # If ``node`` is a replica, this holds its name and host. Instances on that host
+    # then also match the query.
     replica: tuple[str, str] | None = None
     # True if ``node`` may be the ID of a node.
     is_by_id: bool = False
@@ -101,9 +102,10 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @property
     def only_node(self) -> str:
-        """The node to which the query is limited, if its name alone identifies it.
+        """The node to which the query is limited, or "" if there is none.
 
-        Otherwise empty.
+        Also "" if the name alone does not identify the node: for a replica, a possible
+        node ID, or another datacenter.
         """
         return "" if self.replica or self.is_by_id or self.is_remote else self.node
 
@@ -131,11 +133,12 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         return checks
 
     def selects(self, entry: ServiceEntry) -> bool:
-        """True if the permissions and all options except ``filter`` allow an entry.
+        """True if the query selects an entry. ``filter`` is not applied here.
 
-        A machine record is shown on its own only to clients that may discover all the
-        services that the record applies to. Other clients see the machine only as the
-        node of an instance that they may discover.
+        The client's permissions and all other options are applied. A machine record is
+        shown on its own only to clients that may discover all the services that the
+        record applies to. Other clients see the machine only as the node of an instance
+        that they may discover.
         """
         registration = entry.instance.registration
         if self.node and not self._is_on_node(entry):
@@ -231,11 +234,12 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
-    """Return a service's checks, without the implicit one for Terraform's services.
+    """Return a service's checks. For Terraform, omit the implicit `service:ID`.
 
-    Terraform compares this list with the checks that it has sent to the catalog. So for
-    the services that it marks as its own, the list leaves out `service:ID` while that
-    check passes. Fabio needs that check, but reads `health/state`.
+    Terraform compares this list with the checks that it has sent to the catalog. For a
+    service that Terraform marks as its own, the list therefore leaves out the check
+    `service:ID` while that check passes. Fabio needs that check, but gets it from
+    `health/state`.
     """
     own = entry.instance.registration
     is_terraforms = own.metadata.get("external-source") == "terraform"

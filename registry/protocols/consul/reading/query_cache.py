@@ -29,8 +29,8 @@ from registry.support.names.remote_names import datacenter_of, is_remote, link_n
 
 # The maximum number of services that one name matches when letter case is ignored.
 MAX_SPELLINGS = 100
-# If a log entry changes more instances than this, the affected queries are reloaded in
-# small steps instead of receiving each change.
+# If a log entry changes more instances than this, the affected queries do not receive
+# each change. They are reloaded in small steps instead.
 MAX_NOTED = 2_000
 
 ANSWER_WITHIN_S = 30.0
@@ -56,7 +56,7 @@ class Bounds:
     """The cache's limits.
 
     At a limit, unused queries are evicted. If that is not enough, new queries are
-    refused, starting with the user who has the most queries in the cache.
+    refused. The user who has the most queries in the cache is refused first.
     """
 
     queries: int = 20_000
@@ -86,7 +86,8 @@ class CoveredServices:
         name = query.stored_name
         if not query.service:
             return None
-        if is_remote(query.service):  # Consul's clients must use `?dc=` instead.
+        # Consul's clients must name a remote service with `?dc=`, not `NAME@DC`.
+        if is_remote(query.service):
             return ()
         if (
             not self._catalog.rules.consul_merged_reads
@@ -324,8 +325,9 @@ class QueryCache(Listener):
     async def sweep(self) -> None:
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
-        # The fast path only calls `version`, which sets `was_read`. Mark those queries
-        # as recently used, so that they are not dropped.
+        # A read on the fast path only calls the query's `version`, which sets
+        # `was_read`. Mark the queries with this flag as recently used, so that they are
+        # not dropped.
         read = [live for live in self._queries.values() if live.was_read]
         async for live in self._lane.paced(read):
             if not live.is_dropped:

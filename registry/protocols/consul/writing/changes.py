@@ -34,10 +34,11 @@ from registry.support.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.wire.fields import invalid
 
 # How many previous owners of an id are remembered, by client address. When a service
-# moves from machine to machine, this covers the old machines that have not stopped yet.
+# moves from machine to machine, this many are enough to remember the old machines where
+# it still runs.
 MAX_FORMER_ORIGINS = 8
-# For a node without an IP address, `registry import` uses a client address with this
-# prefix (RFC 6666).
+# For a node without an IP address, `registry import` makes up a client address that has
+# this prefix (RFC 6666).
 _MADE_UP = "100::"
 
 _OF_NODE = (
@@ -175,8 +176,8 @@ def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> Registration
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
         request = replace(request, annotations=tuple(pairs))
         return replace(request, is_separate=False, shares_address=False, machine=())
-    # Without annotations, the service was registered through the native API, and
-    # Consul's API is only changing it. Leave its fields as they are.
+    # A request without annotations changes a service that was registered through the
+    # native API. Leave that service's fields as they are.
     if not request.annotations:
         return request
     machine = annotations.machine_of(request) or request.machine
@@ -279,7 +280,8 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
     if _goes_by_results(request) and not was_shared:
         return Status.STARTING
     # The ``Status`` that a client sends for a check is only the check's initial state.
-    # It must not make an instance healthy whose probe has failed.
+    # If the instance's probe has failed, that ``Status`` must not make the instance
+    # healthy.
     if (
         former is not None
         and former.slot.status is not Status.HEALTHY
@@ -305,7 +307,8 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
-        # Keep the stored initial status. The instance stays healthy regardless.
+        # Keep the stored initial status, STARTING. Writing it again does not affect the
+        # instance, which stays healthy.
         return Status.STARTING
     return slot.status
 

@@ -114,7 +114,10 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
 
 
 async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> None:
-    """Remove these checks from the node's services, once they belong to the node."""
+    """Remove these checks from the node's services.
+
+    Call this after the checks have been moved to the node itself.
+    """
 
     async def attempt() -> None:
         for check in checks:
@@ -159,9 +162,10 @@ async def set_status(
 def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
     """True if a catalog entry sends the status and output that the check already has.
 
-    That happens when a tool reads a check and writes it back, and it does not count as
-    a report. This holds even if the check is still waiting for its first report, unless
-    ``catalog/register`` created the check: then the entry is that first report.
+    A tool sends such an entry when it reads a check and writes it back. The entry does
+    not count as a report, even if the check is still waiting for its first report. The
+    exception is a waiting check that ``catalog/register`` created. For that check, the
+    entry is the first report, and the result is False.
     """
     results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)

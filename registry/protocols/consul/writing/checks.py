@@ -78,7 +78,7 @@ def of_service(
 
 
 def definitions(body: Document) -> list[Document]:
-    """Return ``Check`` and ``Checks`` as one list, without empty ones."""
+    """Return the definitions in ``Check`` and ``Checks``, skipping empty ones."""
     sent = [body.child("Check"), *body.children("Checks", limits.MAX_CHECKS)]
     return [definition for definition in sent if not definition.is_empty()]
 

@@ -24,7 +24,7 @@ from registry.wire.fields import kind_of
 MAX_SHOWN_KEY_CHARS = 64
 # The most field names that one warning lists.
 NAMED_AT_ONCE = 8
-# How many spellings of keys, and how many durations, are cached.
+# The size of two caches: the cache of key spellings, and the cache of durations.
 MAX_CACHED = 1_024
 
 _UNITS_S = {
@@ -141,7 +141,10 @@ class Document:
             self._unread.pop(_FOLDED[key], None)
 
     def skip_if(self, key: str, value: object) -> None:
-        """Mark a field as read if it equals ``value``, which we use anyway."""
+        """Mark a field as read if it equals ``value``.
+
+        ``value`` is what we use in any case, so such a field needs no warning.
+        """
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
 

@@ -1,4 +1,4 @@
-"""Resolves the ids that Consul's clients send to registrations. No I/O.
+"""Finds the registration that a Consul client means by an id. No I/O.
 
 In Consul, an id is unique only on one agent, so a fleet may use the same id on every
 machine. Our ids are unique in the whole cluster. Each Consul id therefore maps to two
@@ -150,8 +150,9 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
     ):
         holder = None
     if holder is None or _is_earlier_run(holder, service, client):
-        # The private id is the fallback, because replicas of release 0.2.0 do not
-        # support substitute ids (see `scope.py`), but do look up the private id.
+        # If the token cannot use the plain id, fall back to the private id. Replicas of
+        # release 0.2.0 do not support substitute ids (see `scope.py`), but they do look
+        # up the private id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -161,7 +162,8 @@ def _at_its_address(
 ) -> Registration | None:
     """Find the node's registration of a service by the service's address.
 
-    A lookup by id can miss it, because it may have another client's private id.
+    A lookup by id can miss the registration, because it may be stored under another
+    client's private id.
     """
     catalog, request = scope.catalog, service.request
     for key in catalog.instances.keys_of(request.name, request.host, request.port):
@@ -197,8 +199,9 @@ def own_registrations(
 ) -> list[Registration]:
     """Return a client's registrations of a Consul id, newest first.
 
-    Usually there is at most one. There can be several if a lagging replica chose our id
-    for one of them, or if the client registered them with tokens for fewer services.
+    Usually there is at most one. There can be several if one of them got its
+    ``service_id`` from a replica that was behind, or if the client registered them with
+    tokens that cover fewer services than its current token.
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
@@ -222,7 +225,8 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> IdLookup:
     if client.has_own_agent or has_ended(scope, consul_id, client):
         return IdLookup()
     if plain is not None and annotations.consul_id(plain) != consul_id:
-        return IdLookup(plain, is_certain=True)  # The client sent a derived id.
+        # The client sent our derived id, not the Consul id.
+        return IdLookup(plain, is_certain=True)
     named = nodes.annotated(scope.catalog, annotations.ID, consul_id)
     derived = (each for each in named if each is not plain)
     return _choose_candidate(
@@ -260,7 +264,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
 
 
 def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration | None:
-    """Return the client's newest registration that has a check, as Consul would.
+    """Return the client's newest registration that has this check, as Consul would.
 
     Either of two lists can be very long: the registrations that have this check id, and
     the registrations of this client. We iterate over both in parallel, and stop at the
@@ -357,7 +361,7 @@ def _namesakes(
 ) -> Iterator[Registration]:
     """Yield the registrations in ``among`` that have this Consul id.
 
-    Only registrations of the service that holds the plain id count.
+    Skip a registration unless its service is the service that last held the plain id.
     """
     first = scope.last_holder(plain_id(consul_id))
     if first is None:

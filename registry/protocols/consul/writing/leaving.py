@@ -118,12 +118,12 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
 def _waits_for_checks(
     writer: Writer, records: list[Registration], service: Registration
 ) -> bool:
-    """True if a service should be left for its own checks to remove.
+    """True if a service should stay until its own failing checks remove it.
 
     That is the case if the service has checks, and one of the machine's ``records``
     keeps the service out of lookups. If the service were deregistered now, those
-    records would be removed too. Its program could then register again, and would be
-    listed.
+    records would be removed too. The service's program could then register again, and
+    would be listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(
@@ -160,7 +160,7 @@ async def _end_service(
 
 
 async def _end_record(writer: Writer, record: Registration) -> None:
-    """Remove a machine record, or mark it as ``LEFT`` if it still has instances.
+    """Remove a machine record, or mark it ``LEFT`` if the machine has instances.
 
     The leader removes a marked record once the machine's last instance is gone.
     """

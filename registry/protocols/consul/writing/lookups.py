@@ -86,7 +86,10 @@ async def check_owner(
 
 
 def _is_elsewhere(writer: Writer, check_id: str) -> bool:
-    """True if the client could change this check, but only from another machine."""
+    """True if the check belongs to another machine than the client's.
+
+    Only machine records that the client has the permission to change are considered.
+    """
     some = islice(writer.catalog.results.owners(check_id), MAX_EXPLAINED)
     owners = map(writer.catalog.registration, some)
     return any(
@@ -107,7 +110,7 @@ def _find_check(writer: Writer, check_id: str) -> IdLookup:
 
 
 async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
-    """Restore a check's registration that ended when another service took its address.
+    """Restore the check's registration if another service took its address.
 
     ``present`` is the result of the ordinary lookup. Another client's registration is
     restored only if that lookup found no candidate.
@@ -146,7 +149,7 @@ def _why_not(writer: Writer, found: IdLookup) -> str:
 
 
 def _records(writer: Writer) -> list[Registration]:
-    """Return the client's machine records that apply to a service it may register."""
+    """Return the machine's records that cover a service the client may register."""
     found = writer.catalog.machines.find(writer.client.machine)
     return [
         each.registration
@@ -156,7 +159,7 @@ def _records(writer: Writer) -> list[Registration]:
 
 
 def records_of_others(writer: Writer) -> list[Registration]:
-    """Return the records of the machine that the client may not change."""
+    """Return the machine's records that the client is not allowed to change."""
     services = writer.permissions.services()
     return [record for record in _records(writer) if not is_within(record, services)]
 
@@ -173,7 +176,8 @@ def own_record(writer: Writer) -> Registration | None:
 def known_record(writer: Writer) -> Registration | None:
     """Return the machine record that describes the node for this client.
 
-    That is the client's own record, or else one written with wider permissions.
+    That is the client's own record, or else a record that a client with wider
+    permissions has written.
     """
     if (own := own_record(writer)) is not None:
         return own

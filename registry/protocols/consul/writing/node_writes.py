@@ -105,8 +105,8 @@ async def deregister(writer: Writer) -> None:
     await writer.catch_up()
     found = {guest.service_id: guest for guest in lookups.guests(writer)}
     if writer.context.config.consul.agent_per_machine:
-        # Services that the machine registered before this setting was enabled are shown
-        # on other nodes.
+        # Also find the services that the machine registered before this setting was
+        # enabled. They are shown on other nodes.
         older = Client(writer.client.node).registrations(writer.catalog)
         found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
     await for_each(list(found.values()), writer.end_if_there, "deregistered")

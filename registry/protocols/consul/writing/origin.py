@@ -55,7 +55,8 @@ def _address_of(request: Request) -> str:
 def default_host(request: Request, config: Config) -> str:
     """Return the host of a service without ``Address``: the machine of the client."""
     origin, peer = _address_of(request), _peer_of(request)
-    # If a proxy names a loopback address, the client is on the proxy's machine.
+    # If a proxy reports a loopback address for the client, the client is on the proxy's
+    # machine.
     for host in ("" if origin == SOCKET else origin, peer):
         if _is_reachable_host(host):
             return host

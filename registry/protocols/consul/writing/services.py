@@ -134,8 +134,8 @@ def checked_service(definition: Document) -> str:
 
 
 def _node(body: Document) -> Node:
-    # Release 0.2.0 accepted any value for these two fields. An invalid value is
-    # therefore left unread, which causes a warning instead of an error.
+    # Release 0.2.0 accepted any value for these two fields. We therefore do not mark an
+    # invalid value as read, which causes a warning instead of an error.
     node_id, tagged = body.peek("ID"), body.peek("TaggedAddresses")
     if _is_short_text(node_id):
         body.skip("ID")

@@ -83,37 +83,40 @@ _SESSION = _Fields(
 
 
 def known_fields() -> set[str]:
-    """Return the fields of services, checks and nodes, except those of ``Weights``."""
+    """Return the field names of services, checks and nodes.
+
+    The fields inside ``Weights`` are left out.
+    """
     return {key for kind in (_SERVICE, _CHECK, _ENTRY, _REMOVAL) for key in kind.known}
 
 
 def judge_service(body: Document) -> None:
-    """Check the keys of ``agent/service/register``."""
+    """Check the field names in the body of ``agent/service/register``."""
     _refuse_file(body, "Service", ", or use `consul services register FILE`")
     _judge_service(body)
     _judge_checks(body)
 
 
 def judge_check(body: Document) -> None:
-    """Check the keys of ``agent/check/register`` or ``agent/check/update``."""
+    """Check the field names in the body of ``agent/check/register`` or ``update``."""
     _refuse_file(body, "Check")
     _CHECK.judge(body)
 
 
 def judge_entry(body: Document) -> None:
-    """Check the keys of ``catalog/register``."""
+    """Check the field names in the body of ``catalog/register``."""
     _ENTRY.judge(body)
     _judge_service(body.child("Service"))
     _judge_checks(body)
 
 
 def judge_removal(body: Document) -> None:
-    """Check the keys of ``catalog/deregister``."""
+    """Check the field names in the body of ``catalog/deregister``."""
     _REMOVAL.judge(body)
 
 
 def judge_session(body: Document) -> None:
-    """Check the keys of ``session/create``."""
+    """Check the field names in the body of ``session/create``."""
     _SESSION.judge(body)
 
 

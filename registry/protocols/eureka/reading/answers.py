@@ -24,10 +24,11 @@ from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 MAX_KEPT_BYTES = 256 * 1024**2
 # The memory of a cached response besides its body, assuming a long name in its query.
 ENTRY_BYTES = 1_024
-# The limit on distinct responses that are being rendered or are queued for it.
+# The most distinct responses that may be rendering or waiting to be rendered.
 MAX_RENDERINGS = 1_000
-# A response with more instances is large. A large response is reused for ``REUSE_S``
-# even after a change, and only ``MAX_LARGE`` of them are rendered at once.
+# A response with more than ``LARGE`` instances counts as large. A large response is
+# reused for ``REUSE_S`` even after a change, and only ``MAX_LARGE`` of them are
+# rendered at once.
 LARGE = 2_000
 REUSE_S = 0.5
 MAX_LARGE = 2

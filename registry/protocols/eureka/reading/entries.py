@@ -38,9 +38,10 @@ class Sighting(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def changed_ms(self) -> int:
-        """The wall time of the instance's registration or last status change.
+        """The wall time of the instance's last status change.
 
-        Whichever is later counts.
+        If the instance registered after that change, this is the time of the
+        registration.
         """
         return max(self.instance.registration.registered_at_ms, self.instance.since_ms)
 
@@ -52,14 +53,14 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     service: str
     # The Java clients and py-eureka-client identify instances by this.
     identity: Identity
-    # eureka-js-client identifies instances by this.
+    # eureka-js-client identifies instances by this address.
     address: Address
     vips: str
     secure_vips: str
     # A second instance id that clients may use in URL paths. Usually empty.
     alias: str = ""
-    # If another token's service had this application name first: that service's name.
-    # Usually empty.
+    # The name of another token's service, if that service had this application name
+    # first. Usually empty.
     senior: str = ""
     # The datacenter from which a link copied the instance. Empty if it is local.
     datacenter: str = ""

@@ -86,9 +86,10 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """List each recently changed instance once, in its current state.
 
-    If the mirror may have missed recent changes, list all instances. The client's list
-    can then be wrong only by containing deleted instances. The client detects that from
-    the hash code, and fetches the full list.
+    If the mirror may have missed recent changes, list all instances. After such a
+    delta, the only possible error in the client's list is an instance that has been
+    deleted. The client detects that error from the hash code, and fetches the full
+    list.
 
     Within each application, deleted instances come after added and modified ones. The
     reason is that when a Java client meets an application that it does not know, it
@@ -102,7 +103,7 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     for part in parts((yield from _deleted(state, may_read))):
         gone.update([(entry.names.identity, entry) for entry in part])
         yield
-    # Each changed entry, and whether it is new to all clients.
+    # Each changed entry, with a flag that is true if no client can have seen it yet.
     changed: list[tuple[Mirrored, bool]] = []
     for part in parts(shown):
         for entry in part:
@@ -137,7 +138,7 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 
     - It ignores the hash code, and never fetches the full list again.
     - It identifies instances by address. If several instances share an address, it adds
-      the first one that is UP.
+      the first of them that is UP.
     - It keeps a MODIFIED instance even if the instance is DOWN.
     - It modifies or deletes an application's first instance instead of the matching
       one. We sort all lists by address, so that the matching instance is always the
@@ -179,8 +180,9 @@ def parts[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
 def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
     """Rank instances with the same application and id. Clients get only the highest.
 
-    A local instance ranks above one from another datacenter. Next, an instance ranks
-    lower if another token's service had its name first. Otherwise the newest wins.
+    A local instance ranks above one from another datacenter. If that is a tie, an
+    instance ranks lower if another token's service had the instance's name first. If
+    that is a tie too, the newest instance wins.
     """
     registration = entry.sighting.instance.registration
     is_ours = not entry.names.datacenter

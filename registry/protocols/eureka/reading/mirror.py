@@ -109,10 +109,11 @@ class Mirror(Listener):
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
         # For each group of instances (see ``_group_of``): the number of listed
         # instances with a positive weight, and the listed instances with weight 0. As
-        # in DNS, the latter are a reserve, used only if the group has no others.
+        # in DNS, instances with weight 0 are a reserve, used only if the group has no
+        # instance with a positive weight.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
-        # How many of our own instances are listed under an application or VIP address.
+        # Counts our own listed instances for each application and each VIP address.
         self._served: Counter[Term] = Counter()
         # Maps a lookup key to the stand-ins (failover instances) that have this name in
         # their own datacenter.
@@ -169,9 +170,10 @@ class Mirror(Listener):
         return list(self._found.get(term, {}).values())
 
     def services(self, term: Term, may_read: Callable[[str], bool]) -> set[str]:
-        """Return the names of the services under a lookup key that a client may see.
+        """Return the visible services that have an entry under a lookup key.
 
-        Only the first 20 entries are examined.
+        ``may_read`` decides which services the client may see. Only the first 20
+        entries are examined.
         """
         first = islice(self._found.get(term, {}).values(), 20)
         return {e.names.service for e in first if e.names.is_shown_to(may_read)}
@@ -385,7 +387,10 @@ class Mirror(Listener):
                 self._due.update(self._stand_ins.get(term, ()))
 
     def _admit_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
-        """Index a new failover instance, and drop names that local instances use."""
+        """Index a new failover instance.
+
+        Take away each of its names that a local instance is already using.
+        """
         names, served = entry.names, self._served
         for term in _called_terms(names):
             self._stand_ins.setdefault(term, set()).add(key)
@@ -396,8 +401,8 @@ class Mirror(Listener):
 
         app, instance_id = names.identity
         if term_of(By.APP, app) in served:
-            # An instance must have an application, so rename it instead of removing it.
-            # Callers can still find the instance by its other names.
+            # An instance must have an application name, so change this name instead of
+            # removing it. Callers can still find the instance by its other names.
             app = remote_name(app, names.datacenter).upper()
         entry.names = replace(
             names,
@@ -450,7 +455,8 @@ class RemoteMirror(Mirror):
         return self._remote_keys()
 
     def _recall_deletions(self) -> Iterator[None]:
-        return iter(())  # eureka-js-client does not support regions.
+        # Only eureka-js-client needs old deletions, and it does not support regions.
+        return iter(())
 
 
 def term_of(by: By, text: str) -> Term:
@@ -471,7 +477,10 @@ def _called_terms(names: Names) -> set[Term]:
 
 
 def _group_of(sighting: Sighting) -> str:
-    """Return a key that is equal for instances that share the calls to one name."""
+    """Return the key of an instance's group.
+
+    A group consists of the instances among which the calls to one name are divided.
+    """
     registration = sighting.instance.registration
     is_barred = registration.bars and barred_by(registration)
     return f"barred {registration.name}" if is_barred else registration.name.lower()

@@ -28,9 +28,9 @@ from registry.state.catalog.records import instance_key
 from registry.support.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
-# A replica refuses deltas once it has had no leader for this long. The value is the
-# clients' default polling interval, so by then they have fetched the last change that
-# this replica knows.
+# A replica refuses deltas once it has had no leader for this long. The value equals the
+# clients' default polling interval, so by that time the clients have fetched the last
+# change that this replica knows.
 DELTAS_WITHOUT_LEADER_S = 30.0
 
 Handler = Callable[[Request], Awaitable[Reply]]
@@ -119,10 +119,10 @@ class Reads:
         return await self._list(replace(_query(request), regions=_regions(request)))
 
     async def _delta(self, request: Request) -> Reply:
-        # Java's clients poll the same server until it fails, even if their heartbeats
-        # go to another server, so a partitioned replica must refuse. That is safe: a
-        # client that asks for a delta already has a list, and keeps it if all servers
-        # fail.
+        # A partitioned replica must refuse, because Java's clients poll the same server
+        # until it fails, even if their heartbeats go to another server. Refusing is
+        # safe: a client that asks for a delta already has a list, and keeps that list
+        # if all servers fail.
         refuse_if_partitioned(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = replace(_query(request), regions=_regions(request))

@@ -1,8 +1,10 @@
 """The paths of Eureka's API that change something.
 
-endpoints -> bodies (JSON or XML) -> instances (what the client said)
-    |
-    +-> writer -> Registrar
-          |
-        translation (the registration that it becomes)
+A request passes through these modules:
+
+    endpoints     the handlers
+    bodies        parses the JSON or XML
+    instances     reads the instance that the client sent
+    translation   turns that instance into a registration
+    writer        calls the ``Registrar``
 """

@@ -243,9 +243,10 @@ def _override(sent: _Object) -> EurekaStatus | None:
 def _lease(sent: _Object) -> _Lease:
     """Parse ``leaseInfo``.
 
-    Our lease lasts for the client's duration or for two renewal intervals, whichever is
-    longer. Netflix's server keeps a lease for twice its duration, so some clients renew
-    only once per duration, and would otherwise expire here.
+    Our lease lasts for the duration that the client sent or for two renewal intervals,
+    whichever is longer. Netflix's server keeps a lease for twice its duration, so some
+    clients renew only once per duration. Without the minimum of two intervals, their
+    leases would expire here.
     """
     duration_s = sent.seconds("durationInSecs") or DEFAULT_LEASE_S
     said_s = sent.seconds("renewalIntervalInSecs")
@@ -270,7 +271,8 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
     center_name, center_metadata = _data_center(center)
     instance_id, alias = _ids(sent, host_name, center_name)
     if center_name == "Amazon":
-        center_metadata.setdefault("instance-id", instance_id)  # As Eureka does.
+        # Eureka adds this key too.
+        center_metadata.setdefault("instance-id", instance_id)
     (port, is_enabled), (secure_port, is_secure) = _ports(sent, warn)
     sid = sent.text_if_valid("sid")
     return Original(
@@ -351,7 +353,10 @@ def under_released_id(sent: SentInstance) -> SentInstance:
 
 
 def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
-    """Return the data center's name and metadata. The name determines its class."""
+    """Return the data center's name and metadata.
+
+    The name determines the Java class (``@class``) that callers get.
+    """
     is_implied = center.get("@class") == _AMAZONS_CLASS and not center.text("name")
     word = "Amazon" if is_implied else center.required("name")
     metadata = center.texts("metadata")
@@ -368,7 +373,7 @@ def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
 
 
 def _ports(sent: _Object, warn: Warn) -> tuple[tuple[int, bool], tuple[int, bool]]:
-    """Return the plain and the secure port, each with whether it is enabled.
+    """Return (number, is enabled) for the plain port and for the secure port.
 
     An invalid port is refused only if the other port is not usable either.
     """

@@ -44,7 +44,8 @@ PROBE_ID = "healthCheckUrl"
 # other services at that address, nor is replaced by them.
 EXCLUSIVE_KEY = "registry.exclusive"
 _CONSULS_KEY = "registry-exclusive"
-# Our other Eureka keys contain a dot, so people will also misspell this key with a dot.
+# The other metadata keys that we read from Eureka's clients contain a dot, so people
+# are likely to write this key with a dot instead of its hyphen.
 _DOTTED_EXPECT = EXPECT.replace("-", ".")
 DEFAULT_WEIGHT = 1
 _URL_FIELDS = [name for name in Original.__struct_fields__ if name.endswith("_url")]

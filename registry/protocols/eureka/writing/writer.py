@@ -123,7 +123,8 @@ class Writer(BaseWriter):
         if former is not None and (override := self._override(former.service_id)):
             sent = replace(sent, override=override)
         await repeated(lambda: self._try_to_register(sent, request))
-        # Look again, because the write has made this replica catch up.
+        # Look for an old registration again. The write has made this replica catch up,
+        # so it may now see a registration that it lacked before.
         if (former := self._predecessor(sent, request)) is not None:
             await self.end_if_there(former)
 
@@ -244,8 +245,8 @@ class Writer(BaseWriter):
         if dirty_ms and original.last_dirty_ms not in (0, dirty_ms):
             return False
         if says_down and original.status is EurekaStatus.UP:
-            # After py-eureka-client sets an override, it sends that status in its
-            # heartbeats. That is no reason to register again.
+            # After py-eureka-client sets an override, it sends the override's status in
+            # its heartbeats. The client need not register again because of that.
             return self._override(living.service_id) is not None
         if not living.checks:
             return original.status is EurekaStatus.UP
@@ -277,7 +278,10 @@ class Writer(BaseWriter):
             raise self._unknown() from error
 
     async def set_override(self, status: EurekaStatus) -> None:
-        """Override the status. UP ends an override and replaces the client's status."""
+        """Set a status override, or end the override if ``status`` is UP.
+
+        UP also replaces the status that the client registered.
+        """
         await self.catch_up()
         if status is EurekaStatus.UP:
             await self._end_override(status)
@@ -287,7 +291,11 @@ class Writer(BaseWriter):
         await self._count_as_heartbeat()
 
     async def remove_override(self, status: EurekaStatus | None) -> None:
-        """End an override, if there is one. ``status`` replaces the client's status."""
+        """End the status override, if there is one.
+
+        In that case ``status``, if given, replaces the status that the client
+        registered.
+        """
         await self.catch_up()
         if self._override(self._found().service_id) is not None:
             await self._end_override(status)
@@ -369,8 +377,8 @@ class Writer(BaseWriter):
     def _refuse_if_foreign(self) -> None:
         """Raise NotPermitted if the instance exists, but the token may not change it.
 
-        A client with the permission for the application must get a 404 instead, so that
-        it registers again.
+        Do not raise if the client has the permission for the instance's application.
+        That client must get a 404, so that it registers again.
         """
         app, instance_id = self._identity
         holders = map(self.catalog.holder, (self.wanted, instance_id))
@@ -385,7 +393,7 @@ class Writer(BaseWriter):
         return found if self.scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
-        """Return the registration if another service took its address.
+        """Return the ended registration if another service has taken its address.
 
         Return None if a heartbeat can no longer restore the registration.
         """

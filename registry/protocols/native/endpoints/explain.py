@@ -263,7 +263,10 @@ class ExplainApi(Endpoints):
         return struct_response(refused.recent(now_s, seen_by(request)))
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
-        """Wait for the wanted consistency; return the index and the age as headers."""
+        """Wait until the requested consistency is reached.
+
+        Return the headers that give the index and the age of the data.
+        """
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         return read_headers(self._context.discovery.index, provenance)
@@ -300,8 +303,8 @@ def _living_body(
     )
     fields = msgspec.to_builtins(living)
     if plans and (plan := plans[0]).is_lenient:
-        # The lenient fields are merged in as a dict, because one of them is named after
-        # the kind of check that the client sent, which may be any text.
+        # Merge the fields of a lenient check in as a dict, not as a struct. The name of
+        # one field is the kind of check that the client sent, which may be any text.
         fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
     if instance.registration.check is None:
         # If no check was registered, earlier releases put `check` and `drain` at the

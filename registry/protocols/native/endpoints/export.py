@@ -22,13 +22,13 @@ from registry.protocols.native.messages import export
 from registry.protocols.native.rules import READ_SOME
 from registry.wire.syncs import Export, ExportedAddress
 
-# A waiting link checks for changes at most this often. Otherwise every write would cost
-# work for every link, even a write to a service that the link does not copy.
+# A link's blocked request checks for changes at most this often. Otherwise every write
+# would cost work for every link, even a write to a service that the link does not copy.
 LOOK_AGAIN_S = 0.05
 
 
 class ExportApi(Endpoints):
-    """The handler for links."""
+    """The handler from which other datacenters' links read our services."""
 
     subject = "Syncs"
 
@@ -94,7 +94,8 @@ class ExportApi(Endpoints):
     async def _demand_current(self) -> None:
         """Raise NoLeader if this replica may be behind the leader.
 
-        The link could not detect that itself, and would copy outdated instances.
+        The link that reads this export cannot tell that the replica is behind. It would
+        copy outdated instances.
         """
         if (age_ms := (await self._context.reach()).age_ms) is not None:
             raise NoLeader(

@@ -63,7 +63,7 @@ class KeysApi(Endpoints):
         refused=problems.READ,
     )
     async def keys(self, request: web.Request) -> web.Response:
-        """List one level of the keys with a prefix."""
+        """List the keys and folders directly under a prefix."""
         context, query = self._context, request.query
         prefix = options.KEY_PREFIX.read(query) or ""
         after = options.AFTER_KEY.read(query) or ""

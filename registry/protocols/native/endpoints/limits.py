@@ -19,8 +19,8 @@ from registry.support.wording.visible import visible
 from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
-# The *filler* of a limit is the name that uses most of it. A metric label shows at most
-# this many folders and characters of that name.
+# The *filler* of a limit is the name of its largest consumer. A metric label shows at
+# most this many folders and characters of that name.
 MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 
 
@@ -70,7 +70,7 @@ class LimitsApi(Endpoints):
         }
 
     def _label(self, use: LimitUse) -> str:
-        """Return the metric label for the name that uses most of a limit.
+        """Return the metric label that names the largest consumer of a limit.
 
         The name is shortened or left out, because readers of metrics need no permission
         for keys, and may not need a token at all.
@@ -93,9 +93,10 @@ class LimitsApi(Endpoints):
 
 
 def _sees_filler(request: web.Request, use: LimitUse) -> bool:
-    """True if the client may see the name that uses most of a limit.
+    """True if the client may see the name of the largest consumer of a limit.
 
-    If that is a prefix, the client must be allowed to see every name with the prefix.
+    If that name is a prefix, the client must be allowed to see every name with the
+    prefix.
     """
     name, sees_all = use.filler, may(request, Permission.DISCOVER, EVERY)
     match use.filler_kind:

@@ -58,11 +58,12 @@ _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 
 
 def fenced(request: Request) -> Iterable[str]:
-    """Validate the options for breaking a lock, and return all services.
+    """Validate the options for breaking a lock.
 
-    The options are validated before the permission. A client that meant to release a
-    lock but left out its id is then told so, instead of being told that it needs
-    `admin`.
+    Return the services for which the client needs `admin`, which is all of them. The
+    options are validated before the permission is checked. A client that meant to
+    release a lock but left out its id is then told so, instead of being told that it
+    needs `admin`.
     """
     locks.fence_to_break(request.query)
     return (EVERY,)

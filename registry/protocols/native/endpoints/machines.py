@@ -222,8 +222,8 @@ class MachinesApi(Endpoints):
     async def remove(self, request: web.Request) -> web.Response:
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
-            # Search again with the permission to discover. If that finds a record, the
-            # client gets 403 instead of 404.
+            # Search again, among all services that the client may discover. If that
+            # finds a record, the client gets 403 instead of 404.
             machine = await self._find(machine.name, seen_by(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
@@ -237,7 +237,7 @@ class MachinesApi(Endpoints):
     async def _to_write(
         self, request: web.Request, *, is_bounded: bool = True
     ) -> tuple[Machine, MachineWriter, float]:
-        """Return the machine in the path, the client's writer and the deadline."""
+        """Return the machine that the path names, a writer and the write's deadline."""
         word, permissions = parameters.MACHINE.read(request), Permissions(request)
         permissions.permit_any()
         context, deadline_s = self._context, self._context.deadline_s()
@@ -281,7 +281,11 @@ def _warn_of_remaining(
     what: str,
     verb: str,
 ) -> None:
-    """Warn of the records that remain. Raise NotPermitted if none was removed."""
+    """Warn about the machine's records that were not removed.
+
+    If no record was removed, and the client may not change one of them, raise
+    NotPermitted instead.
+    """
     ids = {record.service_id for record in gone}
     for r in (record.shown.registration for record in seen):
         if r.service_id in ids:

@@ -12,8 +12,8 @@ from registry.protocols.native.problems import Problems
 from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import Roster, RosterAfterAdding
 
-# Reasons why a replica could not join that adding it resolves. They are not reported in
-# the response.
+# These codes say why a replica could not join. Adding the replica resolves them, so the
+# response does not report them.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
 _MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)

@@ -1,4 +1,4 @@
-"""Reports which services are down, their callers, and the hosts with failures."""
+"""Reports the services that are down, their callers, and the hosts with failures."""
 
 from collections.abc import Hashable
 

@@ -304,8 +304,8 @@ class PolicyApi(Endpoints):
             )
             self._warn_of_release(request, name, written)
         except PolicyChanged:
-            # The change may be an earlier attempt of this request, whose response was
-            # lost.
+            # The policy may have been changed by an earlier attempt of this request,
+            # whose response was lost.
             if not context.policies.has_restored(name, to):
                 raise
         return self._history(request, name, {})
@@ -335,8 +335,9 @@ class PolicyApi(Endpoints):
     def _warn_of_release(
         self, request: web.Request, name: str, written: PolicyWritten
     ) -> None:
-        # Find the previous canary release in the history. Reading it before the write
-        # would be unreliable, because this replica may have been behind.
+        # Look in the history for the canary release that this write replaced. Reading
+        # the release before the write would be unreliable, because this replica may
+        # have been behind then.
         changes = pairwise(self._context.catalog.policies.changes(name))
         releases = {new.at_ms: (old.release, new.release) for old, new in changes}
         for text in ending(*releases.get(written.at_ms, (None, None))):

@@ -51,7 +51,8 @@ async def expected_of(
         )
     if only_new is not None:
         return NONE
-    # * always matches: a service without a policy of its own has the defaults.
+    # `If-Match: *` always matches, because a service without a policy of its own has
+    # the default policy.
     if wanted is None or wanted.strip() == "*":
         return WHATEVER
     # Catch up first. ETags contain the cluster's id, which this replica may not know

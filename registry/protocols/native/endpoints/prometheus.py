@@ -38,7 +38,8 @@ from registry.support.names.labels import labels_of
 from registry.support.names.remote_names import is_remote
 from registry.wire.instances import Targets
 
-# A longer list is refused. This is far more than one Prometheus can scrape.
+# A list with more targets is refused. The limit is far more than one Prometheus can
+# scrape.
 MAX_TARGETS = 50_000
 # The number of targets in one piece of the response.
 PIECE = 100
@@ -93,7 +94,8 @@ class PrometheusApi(Endpoints):
     async def _listed(
         self, request: web.Request, names: frozenset[str] | None, wanted: InstanceFilter
     ) -> web.Response:
-        # This does not wait. It only finds out how old the list may be.
+        # This call does not wait, because its deadline is now. It only finds out how
+        # old the list may be.
         provenance = await self._context.discovery.reach(
             PLAIN, deadline_s=self._context.clock.now_s()
         )

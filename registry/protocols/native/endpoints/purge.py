@@ -75,7 +75,8 @@ class _Item(NamedTuple):
     position: int
     is_in_use: bool
     removal: Proposable
-    # How many records the item's removal changes. This limits a batch's size.
+    # How many records the item's removal changes. The sum of these costs limits the
+    # size of a batch.
     cost: int = 1
 
 
@@ -294,7 +295,10 @@ class PurgeApi(Endpoints):
         return instance is not None and instance.status is not Status.UNHEALTHY
 
     async def _remove(self, batch: list[_Item]) -> int:
-        """Remove a batch, and dismiss the outages of services that it leaves empty."""
+        """Remove a batch of items.
+
+        If that leaves a service without instances, dismiss the service's outage.
+        """
         context, catalog = self._context, self._context.catalog
         removed = await self._propose([item.removal for item in batch])
         at_ms, dismissals = context.clock.wall_ms(), []

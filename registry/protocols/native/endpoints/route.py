@@ -153,7 +153,7 @@ class RouteApi(Endpoints):
         judge_again(request)
         picks = [_permitted(request, each) for each in wanted]
         is_fresh = consistency is not PLAIN
-        # A hundred picks of large services take long.
+        # Pace the work, because a hundred picks of large services take a long time.
         paced = self._context.pacer.lane("picks").paced(picks)
         answers = [
             self._answer(request, pick, is_fresh=is_fresh) async for pick in paced
@@ -204,10 +204,11 @@ class RouteApi(Endpoints):
                 name = picked.service
         except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
-            # If the client's zone or filters may have caused the miss, record the
-            # lookup as unmatched. That does not apply to a retry (`exclude`), which
-            # already got an instance. Nor does it apply to the policy's routes, which
-            # are checked when the service's state is computed.
+            # If the client's zone or filters may be why the pick failed, record the
+            # lookup as unmatched. Do not do so for a retry (`exclude`), because that
+            # client has already got an instance. Do not do so if only the policy's
+            # routes are the cause, either: they are checked when the service's state is
+            # computed.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
                 way += UNMATCHED
             raise
@@ -258,7 +259,7 @@ class RouteApi(Endpoints):
                 200, (*_headers(index).items(), JSON_TYPE), body
             )
             rotation.size_bytes += len(body) + PICK_BYTES
-            # Mark the entry as used, or resizing could evict it.
+            # Mark the entry as used. Otherwise resizing the entry could evict it.
             self._rotations.touch(name)
             self._rotations.resize(name, rotation.size_bytes)
         reply = rotation.replies[turn]

@@ -158,7 +158,7 @@ class ServicesApi(Endpoints):
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     async def _lookup_suffix(self, name: str, wanted: InstanceFilter) -> str:
-        """Return the suffix for the recorded lookup: its tags, or ``UNMATCHED``.
+        """Return the suffix under which a lookup is recorded: tags or ``UNMATCHED``.
 
         A lookup is unmatched if the service is failed over, and no instance fits the
         filter.
@@ -186,8 +186,8 @@ class ServicesApi(Endpoints):
     ) -> Source:
         """Return a ``Source`` with which the fast path can serve this read again.
 
-        It stays valid until a failover of the service begins, ends or changes
-        datacenter.
+        The ``Source`` stays valid until a failover of the service begins, ends, or
+        moves to another datacenter.
         """
         version: Callable[[], int | None]
         if there := source_of(self._context.catalog, name):

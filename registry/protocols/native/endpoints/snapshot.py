@@ -155,7 +155,8 @@ class SnapshotApi(Endpoints):
         }
         self._running += 1
         try:
-            # No await since the index was read, so the snapshot matches that index.
+            # There has been no await since the index was read, so the snapshot matches
+            # that index.
             withheld = self._withheld(request)
             edit = partial(_without, withheld)
             pieces = self._context.consensus.save(self._context.clock.wall_ms(), edit)
@@ -167,14 +168,15 @@ class SnapshotApi(Endpoints):
                 _log.warning("Snapshot without tokens", who=who, **left_out)
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
-            # Do not reuse the connection: this replica may stop during the download.
+            # Do not reuse the connection, because this replica may begin to stop during
+            # the download.
             response.force_close()
             try:
                 await response.prepare(request)
                 async with asyncio.timeout(WHOLE_WITHIN_S):
                     await _send(request, response, pieces)
-                # A client that has closed its side of the connection may not have read
-                # the file.
+                # If the client has closed its side of the connection, it may not have
+                # read the file.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 is_backup = not left_out and not self._is_refused_by(request)
                 if is_read and not will_confirm and is_backup:
@@ -216,7 +218,8 @@ class SnapshotApi(Endpoints):
     async def _record(self, kind: bytes) -> None:
         """Record a backup's time in the metrics and, if possible, in the catalog."""
         await self._count(kind)
-        # A read replica informs the members, because alerts watch only their metrics.
+        # A read replica tells the members about the backup, because alerts watch only
+        # the members' metrics.
         if self._context.consensus.view().is_reader:
             deadline_s = self._context.clock.now_s() + RECORD_WITHIN_S
             await self._context.members.ask(_TOPIC, kind, deadline_s=deadline_s)

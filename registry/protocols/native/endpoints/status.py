@@ -206,13 +206,14 @@ def all_degraded(
 def _client_address(request: web.Request) -> str:
     """Return the IP address from which a request came, or "" if it is unknown.
 
-    Clients compare it with their own, to detect NAT. Behind a proxy it is the address
-    that the proxy names.
+    Clients compare the result with their own address, to detect NAT. Behind a proxy,
+    the result is the address in X-Forwarded-For.
     """
     forwarded = request.headers.get("X-Forwarded-For", "").partition(",")[0]
     address = canonical_host(forwarded.strip() or request.remote or "")
     try:
         ipaddress.ip_address(address)
-    except ValueError:  # Some proxies add a port, or hide the client.
+    # Some proxies add a port to the address, or hide the client's address.
+    except ValueError:
         return ""
     return address

@@ -287,8 +287,8 @@ class SyncsApi(Endpoints):
     async def release(self, request: web.Request) -> web.Response:
         """Release a reserved name.
 
-        The client needs the permission for the name, and must be allowed to run the
-        sync.
+        The client needs the permission for the service name, and must also be allowed
+        to run the sync in the path.
         """
         name = parameters.NAME.read(request)
         to = options.NEW_OWNER.read(request.query) or ""
@@ -442,8 +442,8 @@ def _waiting(
     to an old `registry sync` only if it has no stored copy to remove.
     """
     remark = CopyRemark(item.service_id, waiting=True)
-    # Release 0.4.0 added both `machine` and `waiting`, so this client understands
-    # `waiting`.
+    # This client sent `machine`, so it also understands `waiting`. Release 0.4.0 added
+    # both fields.
     if item.machine is not None:
         return remark
     detail = "the instance has registered itself, and needs no copy"
@@ -454,7 +454,11 @@ def _waiting(
 
 
 def _permit(request: web.Request) -> None:
-    """Require `link` for a link's datacenter, or else `register` for any service."""
+    """Raise NotPermitted unless the client may run the sync in the path.
+
+    A link needs the permission `link` for its datacenter. Any other sync needs
+    `register` for at least one service.
+    """
     if datacenter := datacenter_of(parameters.SYNC.read(request)):
         permit(request, Permission.LINK, datacenter)
     else:

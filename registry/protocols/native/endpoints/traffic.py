@@ -120,8 +120,8 @@ def _hide_remote_share(traffic: ServiceTraffic) -> None:
     a promotion. That command reports success if its version is not a canary, has a
     share of the calls, and is the only version with instances.
 
-    This applies only to consistent reads by the `registry` command. The command uses
-    those reads only for decisions, so the tables that it prints are unaffected.
+    The share is hidden only in consistent reads by the `registry` command. The command
+    uses those reads only for decisions, so the tables that it prints are unaffected.
     """
     canary = traffic.canary and traffic.canary.version
     match [one for one in traffic.versions if one.instances]:

@@ -29,7 +29,7 @@ _BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
 
 
 class _Respelled(NamedTuple):
-    """An option that was sent in another spelling."""
+    """An option whose name the client spelled differently from its correct name."""
 
     sent: str
     # The values that were also sent under the option's correct name.

@@ -16,7 +16,7 @@ _DOCS = "GET /docs lists the paths of this API"
 # Matches `/locks/NAME/ID` with an empty id, as sent by a script with an unset variable.
 WITHOUT_CONTENDER = re.compile(r"/locks/[^/]+/")
 
-# Common wrong guesses, by method and first path segment, and the correct request.
+# Maps common wrong guesses (a method and a first path segment) to the correct request.
 _REGISTER, _DEREGISTER = "POST /register", "DELETE /deregister/{service_id}"
 _INSTEAD = {
     ("POST", "services"): _REGISTER,

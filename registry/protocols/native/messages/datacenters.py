@@ -19,7 +19,10 @@ MAX_NAMED = 5
 
 
 def link_headers(context: Context, name: str) -> dict[str, str]:
-    """Return the headers for a remote or failed-over service, or {} for others."""
+    """Return the headers that name the datacenter of a service's instances.
+
+    Return {} unless the service is remote or has failed over.
+    """
     there = source_of(context.catalog, name)
     if not there:
         return {}

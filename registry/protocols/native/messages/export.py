@@ -83,12 +83,12 @@ class AddressRenderer:
         self._policy, self._split = DEFAULT, UNROUTED
 
     def render(self, key: Key) -> bytes:
-        """Render our own instances at an address."""
+        """Render the instances at an address, without those of other datacenters."""
         catalog, name = self._catalog, key[0]
         if (policy := catalog.policies.in_force(name)) is not self._policy:
             self._policy, self._split = policy, ordinary_split(policy.routes)
-        # Compute this without regard to our own failover. Otherwise two datacenters
-        # could keep triggering each other's failover.
+        # Compute `is_panic` without regard to our own failover. Otherwise two
+        # datacenters could keep triggering each other's failover.
         is_panic = catalog.is_all_ejected(name)
         instances = catalog.instances_at(key)
         found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
@@ -136,7 +136,11 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
 
 
 def leader_fields(copy: Registration) -> dict[str, object] | UnsetType:
-    """Return what a link needs to rewrite a copy without its tag ``leader``."""
+    """Return the fields that a link needs to write a copy again.
+
+    The link uses them to remove the copy's tag ``leader``. Return UNSET for a copy
+    without that tag, or one that is not from another datacenter.
+    """
     if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
         return UNSET
     return {

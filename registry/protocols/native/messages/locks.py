@@ -92,7 +92,8 @@ class LockRequest(NamedTuple):
 def fence_to_break(query: Query) -> int:
     """Return the option ``fence``, which names the grant of the lock to break.
 
-    It is required, so that a release whose path lacks the id cannot break the lock.
+    The option is required. Otherwise a client that wants to release the lock, but
+    leaves its id out of the path, would break the lock.
     """
     if (fence := FENCE.read(query)) is None:
         rule = "name the grant to break. To release a lock, add your id to the path"

@@ -244,7 +244,7 @@ PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH + 64), _NEXT), LIMIT)
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A part of the list of services: ``limit`` names after ``after``."""
+    """A page of the list of services: the first ``limit`` names behind ``after``."""
 
     after: str = ""
     limit: int = MAX_PAGE
@@ -332,7 +332,7 @@ def _services(given: list[str], field: str, _: object) -> frozenset[str] | None:
     return frozenset(names) or None
 
 
-# Its value is None for all services.
+# The option's value is None if the client watches all services.
 WATCHED = Option(
     "service",
     Kind(_services, list_schema(ANY_SERVICE.schema, MAX_WATCHED)),
@@ -371,7 +371,8 @@ def datacenters(
 ) -> frozenset[str]:
     """Return the linked datacenters to add to a list of all services.
 
-    If the request names services in ``names``, the option has no effect.
+    ``names`` holds the services that the request names, if any. If it names services,
+    the option ``datacenter`` has no effect.
     """
     found = DATACENTERS.read(query) or frozenset()
     if found and names is not None:

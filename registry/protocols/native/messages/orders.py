@@ -1,6 +1,6 @@
 """Parses the bodies of operators' requests, such as drains and canary steps.
 
-The others are breaker actions, expectations and the undo of a policy. The time limit is
+It also parses breaker actions, expectations and the undo of a policy. The time limit is
 called ``seconds`` for a drain, and ``limit_seconds`` for a breaker. Both requests also
 accept the other name.
 """

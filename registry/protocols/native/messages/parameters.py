@@ -42,7 +42,7 @@ Query = MultiMapping[str]
 
 # A common value for ``Option.if_empty``.
 IGNORED = "it was ignored"
-# What programs write for a variable without a value.
+# The texts that programs write in place of a variable that has no value.
 NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
 
@@ -51,7 +51,7 @@ class Header[Value](Field[Value]):
 
 
 class InPath[Value](Field[Value]):
-    """A part of a path, under its name in the path's template."""
+    """A path parameter. Its name is the one that the path's template uses."""
 
     def read(self, request: Request) -> Value:
         """Return the checked value."""

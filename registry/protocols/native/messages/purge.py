@@ -48,7 +48,7 @@ def wanted(request: Request) -> PurgeRequest:
 
 
 def index(request: Request) -> int:
-    """Return the index of the preview. Raises InvalidField."""
+    """Return the option ``index``, taken from the preview. Raises InvalidField."""
     if (found := INDEX.read(request.query)) is None:
         raise invalid(INDEX.name, "is missing: take it from the preview, by GET")
     return found

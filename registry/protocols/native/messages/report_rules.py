@@ -61,8 +61,9 @@ MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
-# The fields that mark a report of several calls. The report of a single call may have
-# the last four, but none of `COUNTED`, because release 0.5.0 ignored those four there.
+# The fields that mark a report of several calls. The report of a single call must not
+# have any field of `COUNTED`. It may have the other four fields, because release 0.5.0
+# ignored them in such a report.
 _COUNTED = frozenset((*COUNTED, "given_up", "hung", "overdue", "waiting"))
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
@@ -162,8 +163,8 @@ _BY_NAME: Table = (
 )
 _BY_PICK: Table = (
     Field("pick", _word(MAX_PICK_LENGTH)),
-    # Only the replica that made a pick knows it. Other replicas need the service and
-    # the instance too.
+    # A pick's id is known only to the replica that made the pick. Other replicas also
+    # need the service and the instance.
     *(replace(field, is_required=False, unset=_EMPTY) for field in _BY_NAME),
 )
 # How the calls ended. A report uses either _ONE_CALL or _MANY_CALLS.
@@ -193,8 +194,8 @@ _MANY_CALLS: Table = (
     ),
     Field("waiting", _COUNT, "All overdue calls that still wait; send it every 5 s"),
     Field("longest_ms", _LATENCY, "The longest wait of a call that has ended"),
-    # The name avoids the word "status", because replicas of release 0.6.0 would warn
-    # that it is a typo of `status`.
+    # This field's name avoids the word "status". Otherwise replicas of release 0.6.0
+    # would warn that the name is a typo of `status`.
     Field(
         "failed_with",
         integer(MIN_STATUS, MAX_STATUS),

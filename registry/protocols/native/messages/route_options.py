@@ -148,7 +148,7 @@ OPTIONS: tuple[Option[Any], ...] = (
     ),
     Option(
         "key",
-        # It is only hashed, so it need not be printable.
+        # The routing key is only hashed, so it need not be printable.
         any_text(MAX_KEY_LENGTH).saying(
             f"must be a string of at most {MAX_KEY_LENGTH} characters"
         ),
@@ -310,5 +310,5 @@ def _one(pick: object, warn: Warn) -> PickRequest | RegistryError:
 
 
 def _pick(sent: Fields) -> PickRequest:
-    # Ignore `explain`, which is available only with GET.
+    # Ignore the field `explain`, because that option is available only with GET.
     return _request(_SERVICE.check(sent.get("service")), {**sent, "explain": None})

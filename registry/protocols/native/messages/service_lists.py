@@ -62,7 +62,7 @@ class Body:
     short: ShortList | None = None
 
     def body_at(self, at_s: int) -> bytes | None:
-        """Return the bytes if they are valid for second ``at_s``, and in one piece."""
+        """Return the bytes, or None unless they are one piece and valid at ``at_s``."""
         return self.pieces[0] if at_s == self.at_s and len(self.pieces) == 1 else None
 
 

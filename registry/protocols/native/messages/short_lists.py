@@ -3,7 +3,7 @@
 Two things change while the service's index stays the same: the order of the instances
 rotates every second, and heartbeats update ``last_heartbeat``. Neither requires
 rendering the whole list again. We keep the JSON of all instances in one byte string,
-and the offset at which each instance ends:
+and the offset at which each instance's JSON ends. For example, with three instances:
 
     text     JSON 0 , JSON 1 , JSON 2 ,
     ends            9        20       31
@@ -102,7 +102,7 @@ class ShortList:
         return True
 
     def _patch(self, instances: tuple[Instance, ...]) -> bool:
-        """Overwrite the heartbeat times. Return False if more than those changed."""
+        """Overwrite the heartbeat times. Return False if anything else changed."""
         text, start = bytearray(self._text), 0
         for former, new, end in zip(
             self._instances, instances, self._ends, strict=True
@@ -119,7 +119,8 @@ class ShortList:
         return True
 
     def _render(self, instances: tuple[Instance, ...]) -> bool:
-        # We still reference the former instances, so no new one can reuse their id().
+        # ``_instances`` keeps the former instances alive, so no new instance can have
+        # the same id() as one of them.
         former = map(id, self._instances)
         places = dict(zip(former, pairwise((0, *self._ends)), strict=True))
         texts, ends, end = [], array("I"), 0

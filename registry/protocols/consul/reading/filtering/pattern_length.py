@@ -28,7 +28,7 @@ def written_out_length(pattern: str) -> int:
     for token in _TOKEN.finditer(pattern):
         parts = groups[-1]
         if token["nothing"]:
-            # This token is empty, so a following {n} repeats the previous part.
+            # This token matches no text, so a following {n} repeats the part before it.
             continue
         if token["least"]:
             parts[-1] *= max(1, int(token["most"] or token["least"]))

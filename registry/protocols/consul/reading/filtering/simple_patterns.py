@@ -27,8 +27,8 @@ _PART = re.compile(
 )
 _END = sys.maxunicode + 1
 _NO_CHARACTER = r"^\s\S"
-# An empty group keeps RE2 from merging alternatives into one class. RE2 would then
-# treat [Kk] as (?i:k), and also match the Kelvin sign.
+# An empty group keeps RE2 from merging alternatives into one class. Without it, RE2
+# would treat the merged class [Kk] as (?i:k), which also matches the Kelvin sign.
 _APART = "(?:)"
 
 
@@ -70,8 +70,8 @@ def _listed(atom: str, flags: re.RegexFlag) -> str:
 def _edges_of_small_letters() -> set[int]:
     """Return the code point of each lowercase letter, and the code point after it.
 
-    With IGNORECASE, some Python versions match these letters against a range that
-    extends beyond U+FFFF.
+    These code points are needed for a range that extends beyond U+FFFF: with
+    IGNORECASE, some Python versions let such a range match lowercase letters.
     """
     letters = (c for c in map(chr, range(0x1F000)) if c != c.upper())
     return {ord(c) + step for c in letters for step in (0, 1)}
