@@ -37,8 +37,8 @@ class _Successes:
 class ServiceKeys(_Successes):
     """Tracks the latest successes and failures of keys across a whole service.
 
-    Among many instances, a busy key may be the only one that calls its instance. Then
-    only its failures at a second instance show that the key is at fault.
+    In a service with many instances, one instance may get calls from just one busy key.
+    Then the key is known to be at fault only once it also fails at a second instance.
     """
 
     __slots__ = ("_failed_s", "_first_at", "_has_moved", "_key")

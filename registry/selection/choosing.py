@@ -18,8 +18,8 @@ from registry.selection.destinations import Destination, Group
 from registry.selection.pools import PickPool, ServicePools
 from registry.state.catalog.commands import Key
 
-# How often the balancing policy may choose again after an excluded or skipped instance.
-# After that, the least loaded allowed instance is taken.
+# How many times the balancing policy may choose again if it has chosen an excluded or
+# skipped instance. After that, the least loaded of the allowed instances is taken.
 TRIES = 8
 # The policies that need a routing key.
 NEED_KEYS = frozenset(n for n, make in POLICIES.items() if make(lambda: 0.0).needs_key)
@@ -122,8 +122,8 @@ class Chooser:
             )
 
         if take_skipped:
-            # Bypass the balancer, because the earlier tries have already advanced it
-            # through whole rotations.
+            # Bypass the balancer. The earlier pass, without ``take_skipped``, has
+            # already advanced it through whole rotations.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
         for number in range(TRIES):
@@ -139,9 +139,10 @@ class Chooser:
     ) -> tuple[Instance, ...]:
         """Return up to ``count`` other instances that may take the call.
 
-        If the call stays in the caller's zone, that zone's instances come first, and
-        otherwise those of the other zones. This does not advance the balancer's
-        rotation, because the number of alternates must not change the next pick.
+        If the call stays in the caller's zone, that zone's instances come first.
+        Otherwise the instances of the other zones come first. This does not advance the
+        balancer's rotation, because the number of alternates must not change the next
+        pick.
         """
         taken = {_address_of(choice.instance)}
         found: list[Instance] = []

@@ -2,15 +2,15 @@
 
 ``destinations`` yields the possible destinations for a kind of call, in this order. The
 first destination that is not empty takes all such calls. The later destinations are for
-a caller that cannot use any of its instances.
+a caller that cannot use any instance of that first destination.
 
     1. READY      the service, and then each service of its policy's failover
     2. HELD_BACK  in the same order: versions that their own datacenter has retired
     3. CUT_OFF    in the same order: instances that breakers have ejected
 
-A destination divides its calls into shares by a split. A share goes to its own group of
-instances, or to the split's next group if its own is empty. A group prefers the
-caller's zone.
+A destination divides its calls into shares by a split. Each share has its own group of
+instances. If that group is empty, the share's calls go to the split's next group. A
+group prefers the caller's zone.
 
 There are two kinds of failover. A failover by a datacenter link needs no destination,
 as the remote instances are listed as part of the service itself. For the failover
@@ -135,8 +135,8 @@ class Group(Struct, frozen=True, eq=False, gc=False):
     # True if the group includes ejected instances.
     is_panic: bool
     risk: Risk
-    # The instances in the caller's zone, and those in other zones. Both are empty
-    # unless each would have an instance.
+    # The instances in the caller's zone, and those in other zones. If either would be
+    # empty, both are left empty.
     near: tuple[Instance, ...] = ()
     far: tuple[Instance, ...] = ()
     # The fraction of the calls that stays in ``near``.
@@ -151,9 +151,9 @@ class _Origin(Struct, frozen=True, gc=False):
     shared: frozenset[tuple[str, int]] = frozenset()
 
 
-# The origins that leave out no remote instance (_DIRECT), and all remote instances
-# (_LOCAL). They have no service name, so any number of services can share the
-# destinations that are cached for them.
+# _DIRECT leaves out no remote instance, and _LOCAL leaves out all remote instances.
+# Neither has a service name, so any number of services can share the destinations that
+# are cached for these two origins.
 _DIRECT, _LOCAL = _Origin(), _Origin(stays_local=True)
 
 
@@ -203,7 +203,7 @@ class Destination(Struct, eq=False):
         return self._groups[key]
 
     def instances_for(self, share: int) -> tuple[Instance, ...]:
-        """Return one instance per address, preferring one that suits the share."""
+        """Return one instance per address, preferably one that this share may use."""
         if self.view is None:
             return ()
         return self.view.preferring(lambda i: not self._mismatch(i, share)).instances
@@ -289,16 +289,16 @@ class Destination(Struct, eq=False):
         is_panic = any(i.is_ejected for i in chosen if i.breaker is not None)
         risk = Risk.RETIRED if rank is Rank.HELD_BACK else self.split.risk(share)
         fields = (self._key, share, rank), share, tuple(chosen), is_panic, risk
-        # In panic mode (ejected instances are in use), ignore the caller's zone, as it
-        # cannot serve its calls alone.
+        # In panic mode (ejected instances are in use), ignore the caller's zone, as
+        # that zone cannot serve its calls alone.
         zone = "" if is_panic else self.zone
         near = tuple([i for i in chosen if i.registration.zone == zone]) if zone else ()
         if len(near) in (0, len(chosen)):
             return Group(*fields)
         far = tuple([i for i in chosen if i.registration.zone != zone])
-        # This is Envoy's overprovisioning factor: at 1.4, a zone keeps all its calls
-        # while 72 % of its instances are left. Unused instances of weight 0 do not
-        # count as missing.
+        # ``spill_factor`` is Envoy's overprovisioning factor: at 1.4, a zone keeps all
+        # its calls while 72 % of its instances are left. Unused instances of weight 0
+        # do not count as missing.
         in_zone = [i.registration for i in members if i.registration.zone == zone]
         is_reserve = not near[0].registration.weight
         expected = sum(is_reserve or one.weight > 0 for one in in_zone)
@@ -346,7 +346,7 @@ class Callee:
     ) -> None:
         """Set up a service whose destinations are computed on demand.
 
-        With ``uses_reserve``, instances of weight 0 get a call if its caller has
+        With ``uses_reserve``, instances of weight 0 get a call if the caller has
         excluded all other instances. ``former`` is the same service before a change.
         Its route table is reused if the routes are unchanged.
         """
@@ -358,13 +358,14 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
-        # A cache for ``origin_for``. It maps a failover service to that service's
-        # remote addresses, the vacated addresses, and the result for those two sets.
+        # A cache for ``origin_for``. The key is the name of a failover service. The
+        # value holds that service's remote addresses, the vacated addresses, and what
+        # ``origin_for`` returned for those two sets.
         self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
     def addresses(self) -> Addresses:
-        """The addresses of its instances in this datacenter."""
+        """The addresses of the service's instances in this datacenter."""
         every = (instance.registration for instance in self._every())
         return {(canonical_host(r.host), r.port) for r in every if not r.datacenter}
 

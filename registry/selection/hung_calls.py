@@ -7,8 +7,8 @@ unknown.
 Callers also give up because they are impatient, or because the whole service is
 overloaded. Ejecting instances would make both cases worse. So a call has *hung* only if
 it waited far longer than the caller's successful calls take. With a tight timeout, no
-call ever waits that long. So a call also counts as hung if only calls to other
-instances still succeed, or if no calls succeed any more.
+call ever waits that long. So a call also counts as hung if its instance has no more
+successes while other instances do, or if no instance has successes any more.
 """
 
 import re
@@ -20,16 +20,18 @@ SUCCESSES = 16
 # A given-up call counts as hung if it waited TIMES_MEDIAN times as long as the median
 # successful call, or TIMES_SLOWEST times as long as the slowest successful call.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# If only calls to other instances succeed, a call already counts as hung after this
-# multiple of the slowest successful call. If the whole service were overloaded, the
-# successful calls would take nearly as long as the timeout.
+# If only calls to other instances succeed, a call already counts as hung once it has
+# waited this many times as long as the slowest successful call. Such a wait cannot be
+# due to an overload of the whole service: in an overload, the successful calls would
+# take nearly as long as the timeout too.
 TIMES_TIGHT = 1.25
 # The shortest wait that can count as hung if no other instance has succeeded.
 ALONE_S = 1.0
 # The service counts as having stopped once this many calls in a row were given up, over
 # at least this time.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
-# A wait of about this time may be a long poll, which some callers always give up.
+# A call that waits about this long may be a long poll. Some callers always give up such
+# polls.
 LONG_POLL_S = 20.0
 # No call is overdue sooner than MIN_OVERDUE_S. Callers report waiting calls every
 # WAITING_EACH_S, which is often enough to catch an overdue call while it still waits.
@@ -73,8 +75,8 @@ class HungCalls:
     def is_overdue(self, waited_s: float, limit_s: float, path: str = "") -> bool:
         """True if a waiting call is overdue. ``limit_s`` comes from the registry.
 
-        The caller's own successes can raise that limit, because it notices sooner than
-        the registry that they have become slow.
+        The limit rises if the caller's own successful calls are slow, because the
+        caller notices such a slowdown sooner than the registry does.
         """
         slowest_s = max(self._successes, default=(0.0,))[0]
         is_long = waited_s >= max(limit_s, overdue_after_s(slowest_s))
@@ -98,8 +100,8 @@ class HungCalls:
     ) -> bool:
         """Record a call that the caller gave up. Return True if it has hung.
 
-        ``others_respond`` means that only other instances had successes during its
-        wait.
+        ``others_respond`` means that only other instances had successes while the call
+        waited.
         """
         if not self._given_up:
             self._given_up_s = now_s
@@ -110,8 +112,8 @@ class HungCalls:
             return False
         usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
-            # This is probably an early hang-up or a long poll, unless calls to its path
-            # have succeeded before.
+            # The caller probably gave up early, or the call is a long poll, unless
+            # calls to the same path have succeeded before.
             if not self._has_worked(path):
                 if successes and waited_s >= ALONE_S and not self.is_poll(path):
                     self._polls.append(without_ids(path))

@@ -6,11 +6,12 @@ service's other instances are its *peers*. A suspect is *sick*, and gets ejected
 one of two tests clears it:
 
 1. **Sources.** One reporter's consecutive failures do not count while most successes
-   come from other reporters. If the instance is sick, their calls will soon fail, too.
+   come from other reporters. If the instance really is sick, the calls of those other
+   reporters will soon fail, too.
 2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect's share must
    be twice as high, and unlikely to be chance. So a broken caller, path or dependency
-   ejects no instance. But if one peer works while most fail, the fault is not common to
-   all, and does not clear the suspect.
+   ejects no instance. But if one peer works while most fail, the fault does not affect
+   all instances, and this test does not clear the suspect.
 
 An instance that is its service's elected leader has no peers, and is sick only if most
 of its calls fail. If it is ejected and the next elected leader's calls also fail, that
@@ -39,11 +40,11 @@ SOUND_SHARE = 0.1
 FAILING_SHARE = 0.35
 # A failure rate is not attributed to chance if its probability is below 1 in 10,000.
 SURPRISE = log(10_000)
-# A peer may have no failures only because it has had no calls. That explanation is
-# ruled out if its probability is below 1 in 100.
+# A peer may be free of failures merely because it happened to get no calls. That
+# explanation is ruled out if its probability is below 1 in 100.
 IDLE_SURPRISE = log(100)
-# Failures are reported sooner than successes, so they can look consecutive when they
-# were not. So a streak of fewer failures than this counts only if the instance's
+# Failures are reported sooner than successes, so failures can look consecutive when
+# they were not. A streak shorter than this therefore counts only if the instance's
 # failure rate over its whole window is also twice that of its peers.
 LONG_ROW = 20
 # Every success is reported within this time. The client library batches successes for 5
@@ -65,10 +66,10 @@ class Peer(NamedTuple):
     in_a_row: int = 0
     bad_calls: float = 0.0
     is_unreachable: bool = False
-    # The time of its last call.
+    # The time of the peer's last call.
     last_s: float = inf
-    # How many calls this peer gets for each call to the suspected instance, capped at
-    # 1.
+    # The number of calls that this peer gets for each call to the suspected instance.
+    # It is capped at 1.
     load: float = 1.0
 
 
@@ -78,7 +79,7 @@ Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whether a service's elected leader fails by itself, or inherited the fault."""
+    """Whether a service's elected leader causes its failures, or inherited them."""
 
     OWN = "own"
     # The service's previous leader was ejected just before, and the calls still fail.
@@ -138,7 +139,7 @@ def reason_to_eject(
     overdue: int = 0,
     lead: Lead | None = None,
 ) -> str | None:
-    """Return in a few words why an instance must be ejected; None if it need not be."""
+    """Return a short reason why an instance must be ejected, or None."""
     for one in _suspicions(settings, window, now_s, overdue):
         if not compares(settings):
             is_sick = True
@@ -209,8 +210,9 @@ def _suspicions(
 def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer]:
     """Return the peers, with the failures of idle peers cleared.
 
-    A peer is idle if it has had no call during the suspect's long streak of failures.
-    Its old failures then no longer excuse the suspect.
+    The *suspect* is the instance that is being judged. A peer is idle if it has had no
+    call during a long streak of failures of the suspect. The old failures of an idle
+    peer no longer excuse the suspect.
     """
     is_long = window.consecutive >= LONG_ROW
     since_s = min(window.row_began_s, window.last_s - REPORTED_S) if is_long else -inf
@@ -227,9 +229,9 @@ def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
     shares = [peer.bad if is_slow else peer.failed for peer in peers]
     if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
-        # A peer without bad calls shows that the fault is not common to all, unless it
-        # was only lucky. If m bad calls are expected, it gets none with probability e
-        # ** -m.
+        # A peer without bad calls shows that the fault does not affect all instances,
+        # unless that peer was only lucky. If m bad calls are expected, a peer gets none
+        # with probability exp(-m).
         expected = _working_load(peers, shares) * sum(counts) / len(counts)
         if expected >= IDLE_SURPRISE + log(len(peers)):
             return True
@@ -257,7 +259,8 @@ def _mostly_fails(
 ) -> bool:
     """True if a service's elected leader fails enough calls to be ejected.
 
-    This mostly waits for REPORTED_S, as successes are reported later than failures.
+    In most cases the result is False until REPORTED_S has passed, as successes are
+    reported later than failures.
     """
     every = window.total(now_s)
     if one.kind is _Threshold.CONNECT_ERRORS and every.calls > every.failures:
@@ -265,7 +268,7 @@ def _mostly_fails(
     if lead is Lead.INHERITED and every.calls > every.failures:
         return False
     if one.kind in _ROWS:
-        # A short burst does not outweigh the successes before it.
+        # A short burst of failures does not outweigh the successes before it.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s
         return until_s >= window.row_began_s + REPORTED_S
     is_known = now_s - window.first_s >= REPORTED_S

@@ -39,8 +39,8 @@ MAX_BALANCERS, LEAST_BALANCERS = 256, 8
 MAX_REMEMBERED = 64_000
 # Up to this many instances, a service's pools are rebuilt after each change.
 SMALL = 200
-# A service with more than SMALL instances keeps using its stale pools for this time
-# multiplied by its number of instances. Rebuilding costs 2 to 15 us per instance, and a
+# A service with more than SMALL instances keeps using its stale pools for a while:
+# REST_S for each of its instances. Rebuilding costs 2 to 15 us per instance, and a
 # rollout of 10,000 instances must leave time for other work.
 REST_S = 50e-6
 # How often the weights of instances in slow start are raised.
@@ -53,7 +53,8 @@ _LEAST_WARMTH = 0.001
 class PickPool:
     """Some instances of a service with their weights.
 
-    Invariant: it is never empty, and an instance has the same index in all its tuples.
+    Invariant: a pool is never empty, and an instance has the same index in all of the
+    pool's tuples.
     """
 
     __slots__ = (
@@ -163,7 +164,8 @@ class ServicePools:
         - ``since_s(key)`` returns when an instance became available, for its slow
           start.
         - ``shown(key)`` returns the current state of an instance, for stale pools.
-        - ``resized(pools, candidates)`` is called with the change in both numbers.
+        - ``resized(pools, candidates)`` is called with the change in the number of
+          pools and in the number of candidates.
         """
         self.name = name
         self.index = -1
@@ -175,8 +177,8 @@ class ServicePools:
         # then be checked with ``is_current``.
         self.is_stale = False
         self.rest_until_s = 0.0
-        # Whether this replica was skipping any instance because of connect errors at
-        # the last check, and the time of that check.
+        # The result and the time of the last check of whether this replica skips any
+        # instance because of connect errors.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
         # Whether any balancer has ever needed the results of calls.
         self.is_adaptive = False

@@ -61,7 +61,7 @@ def meaning_of(
 def for_balancers(meaning: Meaning, status: int) -> Meaning:
     """Return a call's meaning for load balancers.
 
-    They count an error status that the policy ignores as a client error.
+    If the policy ignores an error status, load balancers count it as a client error.
     """
     is_refusal = meaning == "ignored" and status >= FIRST_ERROR_STATUS
     return "client_error" if is_refusal else meaning

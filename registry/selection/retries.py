@@ -12,7 +12,7 @@ from registry.state.catalog.policies.policy import OptIn, Policy, Retry, asks_fo
 
 # How many addresses ``ExpectedRetries`` tracks, and how many retries per address.
 MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100
-# The tries of a request, unless the policy or the caller sets their number.
+# How many times a request is tried, unless the policy or the caller sets a number.
 MAX_ATTEMPTS = 3
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 IDEMPOTENT_METHODS = (*SAFE_METHODS, "PUT", "DELETE", "TRACE")

@@ -1,4 +1,4 @@
-"""Finds the route of a call, and the share of its split.
+"""Finds the route of a call, and the share of that route's split that gets the call.
 
 For a call with a routing key, the share depends on that key alone, so every replica and
 every client chooses the same share.
@@ -30,7 +30,8 @@ class Risk(IntEnum):
 
     PROVEN = 0
     CANARY = 1
-    # Rolled back or retired, here or in their own datacenter.
+    # Versions that are rolled back or retired, either here or in the datacenter where
+    # they run.
     RETIRED = 2
 
 
@@ -57,9 +58,9 @@ class Split:
             one.version and replace(one, version="") == last for one in named
         )
         self.is_for_leader = all(LEADER in self.subsets[s].tags for s in self.in_use)
-        # If a share has no instances, its calls go to the first of these shares that
-        # has some. A release names only the versions in this datacenter, so UNNAMED
-        # covers the further versions that other datacenters may run.
+        # If a share has no instances, its calls go to the first share in
+        # ``substitutes`` that has instances. A release names only the versions in this
+        # datacenter, so UNNAMED covers any other versions that other datacenters run.
         unnamed = [UNNAMED] if self.is_release else []
         self.substitutes = (0, *unnamed, *range(1, len(self.subsets)))
 

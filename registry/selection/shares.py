@@ -16,7 +16,7 @@ _IN_TURN = ("round_robin", "least_connections")
 def shares_of(destination: Destination | None, strategy: str) -> dict[str, float]:
     """Return percentages by version, which sum to 100. Empty without instances.
 
-    ``strategy`` is the load balancing strategy if the policy sets none.
+    ``strategy`` is the load balancing strategy to use if the policy has none.
     """
     if destination is None:
         return {}

@@ -7,8 +7,9 @@ When a time window advances, its oldest bucket is dropped as a whole, so the win
 be shorter than ``size`` by up to one bucket. A count window drops a share of its oldest
 bucket, as the order of the calls in a bucket is not known.
 
-``fair_total`` keeps one broken client from opening a breaker alone: a reporter of more
-than half of the calls counts for no more than all others together.
+``fair_total`` keeps one broken client from opening a breaker alone: if one client has
+reported more than half of the calls, its calls weigh no more than those of all other
+clients together.
 """
 
 import math
@@ -31,8 +32,8 @@ FAIR_SHARE = 0.99
 # The decay factor of the moving averages: each new call keeps this share of the old
 # value.
 _KEPT = 0.75
-# Successes from before a streak of failures are reported within this time after the
-# streak began.
+# A success that happened before a streak of failures may be reported late: up to this
+# long after the streak began.
 LATE_S = 8.0
 # Added to a bucket's end time, which floating-point rounding may put slightly too
 # early.
@@ -171,7 +172,7 @@ class SlidingWindow:
         return total
 
     def is_row_contradicted(self, now_s: float) -> bool:
-        """True if only one reporter is failing, while others have most successes.
+        """True if one reporter has all the streak's failures, and few of the successes.
 
         The current streak of failures is then probably that reporter's own fault.
         """
@@ -211,8 +212,8 @@ class SlidingWindow:
 
     def _count_in_a_row(self, counts: Counts) -> None:
         failures = counts.errors + counts.connect_errors
-        # If fewer calls failed consecutively than failed in total, another client's
-        # call has passed in between.
+        # If the failures at the end of this batch (``trailing``) are fewer than all its
+        # failures, another client's call has succeeded in between.
         if counts.ok or counts.trailing < failures:
             self.consecutive = counts.trailing
         else:

@@ -25,7 +25,8 @@ class PickRequest:
     key: str = ""
     # The caller's zone.
     zone: str = ""
-    # Filters on the instances. They include no status, as the pick itself judges that.
+    # Filters on the instances. There is no filter on the status, as the pick itself
+    # judges the status.
     filters: InstanceFilter = EVERY
     # Attributes of the call, for the routes of the service's policy.
     attributes: Mapping[str, str] = field(default_factory=dict)

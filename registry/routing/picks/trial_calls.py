@@ -1,9 +1,9 @@
 """The trial calls to half-open instances that this replica may make.
 
-A breaker's transition to half open begins a *round* of trial calls, and deals permits
-to the replicas. A permit allows one call in flight, and is never copied. So invariant
-R3 holds: at most ``half_open_permits`` trial calls are in flight in the whole cluster.
-A permit has these states:
+A breaker's transition to half open begins a *round* of trial calls, and hands out
+(*deals*) permits to the replicas. A permit allows one call in flight, and is never
+copied. So invariant R3 holds: at most ``half_open_permits`` trial calls are in flight
+in the whole cluster. A permit has these states:
 
     dealt --> idle --a pick--> in flight --failed, or no report--> gone
               ^ | ^               |
@@ -12,9 +12,9 @@ A permit has these states:
         another replica (`permit_exchange.py`)
 
 1. **An idle permit is used for the next pick that could go to the instance,** but only
-   in the first half of ``half_open_timeout_ms`` after this replica applied the
-   transition; the call must end in the second half. After that, the leader begins a new
-   round with new permits.
+   in the first half of the round. The round lasts ``half_open_timeout_ms`` from when
+   this replica applied the transition, and the call must end within that time. After
+   that, the leader begins a new round with new permits.
 2. **A call that passed frees its permit,** so a single permit can close the breaker. As
    the instance is known to respond, the next call may begin as late as the third
    quarter of the round. That call's lease ends with the round.
@@ -177,7 +177,7 @@ class TrialPermits(Listener):
         deal.until_s = max(deal.until_s, deal.ends_s - max(deal.quarter_s, took_s))
 
     def heard(self, position: int, command: Outcomes) -> None:
-        """Accept permits from other replicas, and give them idle permits on request."""
+        """Accept permits from other replicas, and hand over idle permits if asked."""
         if not self._deals or command.replica == self._node_id:
             return
         now_s = self._clock.now_s()
@@ -198,7 +198,7 @@ class TrialPermits(Listener):
                 )
 
     def changed(self, keys: list[Key]) -> None:
-        """Take the permits that a transition hands out, and drop outdated ones."""
+        """Take the permits from a breaker's transition, and drop outdated permits."""
         if not self._deals and not self._catalog.breakers:
             return  # The usual case. This runs for each registration.
         for key in keys:

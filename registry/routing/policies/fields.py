@@ -81,8 +81,8 @@ def struct(
     """Return a validator for an object with fixed fields.
 
     A field that is null counts as absent, and absent fields get the defaults of the
-    type ``made_as``. ``conflicts`` finds mistakes that concern several fields, once
-    each of them is valid.
+    type ``made_as``. ``conflicts`` finds mistakes that concern several fields. It is
+    called only if each field is valid on its own.
     """
     described = msgspec.structs.fields(made_as)
     required = [f.name for f in described if f.required]
@@ -108,7 +108,8 @@ def struct(
         for name in (name for name in value if name not in kinds):
             meant = names.meant(name)
             if meant is None:
-                # Only the first mistakes are shown, so others need no suggestion.
+                # Only the first MAX_MISTAKES mistakes are shown, so later ones need no
+                # suggestion.
                 nearest = None
                 if len(mistakes) < MAX_MISTAKES:
                     nearest = deeper.meant(name) or names.nearest(name)

@@ -213,7 +213,7 @@ class Policies:
         )
 
     def has_restored(self, name: ServiceName, position: int) -> bool:
-        """True if the last manual change restored the policy from this log position."""
+        """True if the last manual change restored the policy set at ``position``."""
         newest_first = reversed(self._catalog.policies.changes(name))
         last = next((one for one in newest_first if not one.is_automatic), None)
         return last is not None and last.restores == position

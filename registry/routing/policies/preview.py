@@ -31,12 +31,15 @@ MAX_WARNINGS = 20
 
 
 class Previewer:
-    """Previews one policy. It yields to the event loop, as large services take long."""
+    """Previews one policy.
+
+    It yields to the event loop, as previewing a large service takes long.
+    """
 
     def __init__(
         self, context: ReplicaContext, name: str, policy: Policy, strategy: str
     ) -> None:
-        """``strategy`` is the load balancing strategy if the policy sets none."""
+        """``strategy`` is the load balancing strategy to use if the policy has none."""
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
         self._name, self._policy, self._strategy = name, policy, strategy
         self._present = self._catalog.policies.in_force(name)

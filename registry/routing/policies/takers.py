@@ -1,4 +1,7 @@
-"""Finds the service that gets a route's calls, to report each version's share."""
+"""Finds the service that gets a route's calls.
+
+That is needed to report each version's share of the calls.
+"""
 
 from registry.limits.budgets.pacer import Lane
 from registry.selection.destinations import Callee, CallKind, Destination

@@ -54,10 +54,12 @@ RELEASE_ROUND_S = 2.0
 # without a pause.
 COMMAND_BYTES = 16 * 1024
 # The most bytes of version counts, and of instance counts, that a replica writes in one
-# round. Between rounds, it writes one command at a time, for running releases.
+# round. Between rounds, a replica writes only the counts of running releases, one
+# command at a time.
 VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
-# The oldest counts are written first. A service's counts get this head start if it has
-# a running release, or else if it has several versions.
+# The oldest counts are written first. A service's counts get a head start in that
+# order: RELEASE_LEAD_S if the service has a running release, or else SEVERAL_LEAD_S if
+# it has several versions.
 RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
 # Counts that have waited longer than this to be written are dropped.
 MAX_WAIT_S = 300.0
@@ -66,9 +68,10 @@ MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # If a service has more versions than this, its latencies by routing key are left out,
 # as they could make a command too large.
 MAX_WITH_KEY_LATENCIES = 4
-# Calls are counted by routing key for at most MAX_WITH_KEYS services. Services with a
-# running release are still admitted up to MAX_RELEASES_WITH_KEYS. Keys make the counts
-# ten times larger, so without a limit they would use up the other services' budget.
+# Calls are counted by routing key for at most MAX_WITH_KEYS services. A service with a
+# running release may exceed that limit, up to MAX_RELEASES_WITH_KEYS services. Counting
+# by key makes a service's counts ten times larger, so without a limit these counts
+# would use up the budget of the other services.
 MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
 # The approximate memory of one service's unwritten counts by routing key.
 KEYS_BYTES = 40_000
@@ -246,9 +249,9 @@ class CallCounter:
     def _add_first(
         self, total: VersionTries, key: Key, step_ms: int, first: Sequence[Tries]
     ) -> None:
-        # Count by instance only if the policy has routes. These counts are needed only
-        # to prove a version good, which matters only if a route gives it a share of the
-        # calls.
+        # Count by instance only if the policy has routes. Those counts are needed only
+        # to show that a version is good, and that matters only if a route gives the
+        # version a share of the calls.
         has_routes = self._catalog.policies.in_force(key[0]).routes
         group = group_of(key, step_ms) if has_routes else None
         shown = self._catalog.shown(key)
@@ -313,8 +316,8 @@ class CallCounter:
     def _has_versions(self, name: ServiceName) -> bool:
         """True if a service has routes, or instances of several versions.
 
-        ``_new_version`` asks only once per round, so that first tries are counted for
-        all versions or for none.
+        ``_new_version`` calls this only once per round, so that first tries are counted
+        for all versions or for none.
         """
         if self._catalog.policies.in_force(name).routes:
             return True
@@ -343,7 +346,7 @@ class CallCounter:
         return release is not None and release.phase is ReleasePhase.RUNNING
 
     async def run(self) -> None:
-        """Report until cancelled."""
+        """Write the collected counts periodically, until cancelled."""
         while True:
             left_s = self._round_s + ROUND_S - self._clock.now_s()
             if left_s > RELEASE_ROUND_S:
@@ -393,7 +396,7 @@ class CallCounter:
         take: Callable[[ServiceName], Iterator[_Item]],
         left_bytes: int,
     ) -> AsyncIterator[None]:
-        """Move waiting counts into ``_batch``, and yield each time that it is full."""
+        """Move waiting counts into ``_batch``, and yield whenever the batch is full."""
         ranked: list[tuple[float, ServiceName]] = []
         async for part in self._lane.slices(list(waiting.items())):
             ranked += [(self._rank_s(name, pending), name) for name, pending in part]

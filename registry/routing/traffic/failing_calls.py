@@ -45,12 +45,13 @@ MIN_DURATION_MS, MIN_ERRORS = 60_000, 10
 # worst caller, or MIN_FAULT_SHARE of the errors being clearly the service's fault (5xx
 # responses, hangs and timeouts).
 MIN_OTHER_ERRORS, MIN_FAULT_SHARE = 3, 0.25
-# A call reaches the log within this time, through its client and any replica.
+# A call's report reaches the log within this time, including the delays in the client
+# and in the replica.
 LAG_MS = 20_000
 # A caller is judged by about this many of its latest calls.
 SAMPLE_CALLS = 50
-# If a caller's calls have worked within this time, the errors of a single other caller
-# are no outage. The time is long, as the working caller may call rarely.
+# If one caller's calls have worked within this time, errors from just one other caller
+# do not count as an outage. The time is long, as the working caller may call rarely.
 WORKED_WITHIN_MS = 900_000
 # A streak of failures ends after this time without any reported call.
 SILENCE_MS = 180_000
@@ -137,9 +138,9 @@ class FailingCalls:
         """
         service = counts.key[0]
         if wait := self.waits.get(service):
-            # A success restarts the wait, but ends it only after LAG_MS. The success
-            # may have happened before the call became overdue, and have been reported
-            # later.
+            # A success restarts the wait, but ends the wait only after LAG_MS. The
+            # reason is that the success may have happened before the call became
+            # overdue, and have been reported late.
             if has_passed := counts.calls > counts.errors + counts.given_up:
                 wait.since_ms, wait.total_ms = at_ms, 0.0
             if _is_over(wait, at_ms) or (
@@ -223,8 +224,8 @@ def _judge(
         streak.failing_ms = at_ms
     hangs = at_ms - streak.passed_ms >= MIN_DURATION_MS
     if hangs and any(one.hung or one.timeouts for one in samples):
-        # A caller that waits forever sends no more reports, so it has looked healthy
-        # until now. Date the failures from the last success instead.
+        # A caller that waits forever sends no more reports, so the service has looked
+        # healthy until now. Therefore date the failures from the last success.
         streak.failing_ms = min(streak.failing_ms, streak.passed_ms)
     if not (hangs := hangs or _have_replaced_successes(callers, at_ms, usual)):
         samples = [replace(one, hung=0, timeouts=0) for one in samples]

@@ -1,4 +1,4 @@
-"""Counts the first tries of calls, by which versions are compared.
+"""Counts the first tries of calls. These counts are used to compare versions.
 
 Retries are left out: a request that fails everywhere would count against the version
 that gets its retry. Routing keys and instances are hashed into a few groups. That
@@ -22,7 +22,7 @@ _MIX = 65_521
 
 
 class Tries(NamedTuple):
-    """The counts of some first tries at one instance.
+    """Counts the calls to one instance that were first tries, not retries.
 
     A call counts in at most one of ``errors``, ``given_up`` and ``client_errors``.
     """

@@ -2,8 +2,8 @@
 
 A *round* is one batch of counts that a replica has written for a service. Few rounds
 are ever read, so they are kept encoded. If a round was written late, its time is moved
-forward by that delay. The next round may be just as late, and the rate must not fall
-before it arrives.
+forward by that delay. The reason is that the next round may be just as late, and the
+call rate must not fall while that round is on its way.
 """
 
 from collections import defaultdict
@@ -102,8 +102,8 @@ class LastMinute(Listener):
     round.
     """
 
-    # The memory budget may evict only services without instances. A running service
-    # would seem to have had no calls.
+    # The memory budget may evict only services without instances. If it evicted a
+    # running service, that service would seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -112,7 +112,7 @@ class LastMinute(Listener):
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def restored(self) -> None:
-        """Discard all counts, as a gap from a snapshot would falsify the rates."""
+        """Discard all counts, as skipped log entries would make the rates wrong."""
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def versions_counted(self, command: NoteVersions) -> None:
@@ -228,7 +228,7 @@ def _add_rows(
 
 def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
     # The rate is 0 if all the instance's calls are newer than the rate's time window.
-    # Estimate it from the count then.
+    # In that case, estimate the rate from the number of calls.
     rate = own.per_second or 1000 * own.calls / WINDOW_MS
     traffic = traffic_of(rate, own)
     return InstanceTraffic(

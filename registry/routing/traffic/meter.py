@@ -43,21 +43,21 @@ from registry.state.catalog.outages.outage_kinds import ServiceState
 from registry.wire.traffic import Traffic
 
 WINDOW_MS = 60_000
-# Within this time of a call's report, its counts have arrived from whichever replica
-# got the report.
+# The counts of a reported call arrive here within this time, whichever replica got the
+# report.
 COMPLETE_MS = int(ROUND_S * 1000) + 1_000
 DEFER_MS = int(DEFER_S * 1000)
-# The total time that writing one round of counts may sleep. It must fit into the extra
-# second in COMPLETE_MS.
+# The longest that a replica may sleep, in total, while it writes one round of counts.
+# This must fit into the extra second in COMPLETE_MS.
 RESTS_S = 0.5
-# The most commands that a replica writes in one round, and the most commands from all
-# replicas that it keeps. MAX_KEPT holds a minute of commands from the largest possible
-# cluster, including read replicas.
+# MAX_COMMANDS is the most commands that a replica writes in one round. MAX_KEPT is the
+# most commands that it keeps, from all replicas together. That is enough for a minute
+# of commands from the largest possible cluster, including read replicas.
 MAX_COMMANDS, MAX_KEPT = 4, 1_100
 # The approximate memory of one service, and of one caller's counts from one round.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
-# A call counts as slow from this latency on. It may then make a caller further up the
-# chain give up.
+# A call counts as slow if it takes at least this long. Such a call may make a caller
+# further up the call chain give up.
 SLOW_MS = 1_000
 _SLOW_BUCKET = bucket_of(SLOW_MS)
 # A caller's calls to a service count as working if there are at least
@@ -90,7 +90,10 @@ class Calls(NamedTuple):
 
 
 class BadCalls(NamedTuple):
-    """One caller's last minute of calls to a service, since they began to go bad."""
+    """One caller's calls to a service since the calls began to go bad.
+
+    Only the calls of the last minute are included.
+    """
 
     # When the calls began to go bad; 0 if that was before this replica's records begin.
     since_ms: int
@@ -181,14 +184,15 @@ class TrafficMeter(Listener):
         counts.given_up += given_up
         counts.hung += hung
         counts.timeouts += timeouts
-        # This is a sum over the calls, and becomes their mean when it is written.
+        # For now this is the sum of all calls' delays. It is turned into their mean
+        # when the counts are written.
         counts.deferred_ms += calls * deferred_ms
         if results or overdue or waiting or longest_ms:
             _add_details(counts, overdue, waiting, longest_ms, results or {})
         add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
 
     async def run(self) -> None:
-        """Report until cancelled."""
+        """Write the collected counts once per round, until cancelled."""
         while True:
             await self._sleep(ROUND_S)
             await self.report()
@@ -212,9 +216,9 @@ class TrafficMeter(Listener):
                 if context.catalog.state_of(service) is ServiceState.UNKNOWN:
                     continue
                 key = naming.key(service, client, is_direct=True)
-                # Callers that share a token count as one caller. Count the first
-                # address separately from the rest, which reveals if only one of those
-                # callers is broken.
+                # Callers that share a token count as one caller. Count the calls from
+                # the token's first address separately from the rest. That shows whether
+                # only one of those callers is broken.
                 source = 0
                 if has_sources and key[1] == TOKEN and key not in tokens:
                     tokens.add(key)
@@ -244,7 +248,7 @@ class TrafficMeter(Listener):
         return tuple([self._unsent.pop((one.key, one.source)) for one in items])
 
     def restored(self) -> None:
-        """Discard all counts, as a gap from a snapshot would falsify the rates."""
+        """Discard all counts, as skipped log entries would make the rates wrong."""
         self._kept.clear()
         self._kept_counts = 0
         self._heard.clear()
@@ -425,8 +429,8 @@ class TrafficMeter(Listener):
         if (level := onsets.levels.get(key)) is None:
             return 0, CallCounts(key)
         is_known = level.since_ms > self._missed_ms + COMPLETE_MS
-        # Skip the first counts after the trouble began if there are later ones, as the
-        # first counts also include good calls from before it.
+        # The first counts after the trouble began also include good calls from before
+        # the trouble. So skip those counts if there are later ones.
         later = self._sum(key, level.since_ms + COMPLETE_MS)
         counts = later if later.calls else self._sum(key, level.since_ms)
         return level.since_ms * is_known, counts
@@ -548,8 +552,8 @@ def weights_of(
 ) -> list[float]:
     """For each batch of counts, return how much one of its calls adds to the rate.
 
-    Each batch covers its own time span, so it counts only with the part that lies
-    inside the window. While callers may defer their reports of successes, the window
+    Each batch covers its own time span, and only the part of that span that lies inside
+    the window counts. While callers may defer their reports of successes, the window
     ends DEFER_MS earlier.
     """
     spans = [(at_ms, c.span_ms + c.deferred_ms) for at_ms, c in found]

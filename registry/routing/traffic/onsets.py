@@ -21,8 +21,9 @@ MAX_ONSETS = 20_000
 KEPT_MS = 3_600_000
 # The usual share of bad calls is a moving average with this half-life.
 HALF_LIFE_MS = 300_000
-# A usual share of bad calls below LEAST_SHARE is treated as LEAST_SHARE. From
-# MOST_SHARE on, the share cannot rise clearly any more, so no new onset is detected.
+# A usual share of bad calls below LEAST_SHARE is treated as LEAST_SHARE. Once the usual
+# share has reached MOST_SHARE, it cannot rise clearly any more, so no new onset is
+# detected.
 LEAST_SHARE, MOST_SHARE = 0.001, 0.7
 # The share of bad calls has clearly risen if a higher share explains the calls e^8
 # (about 3,000) times better than the usual share does.

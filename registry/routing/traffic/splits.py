@@ -22,7 +22,10 @@ class VersionSplit(NamedTuple):
 
 
 def split_of(policy: Policy) -> VersionSplit | None:
-    """Return the split; None if its shares differ in more than their version."""
+    """Return the default route's split between versions.
+
+    Returns None if the split's shares differ in more than their version.
+    """
     if (route := default_route(policy)) is None:
         return VersionSplit(Subset(), {ANY: 100.0})
     shares = route.split or (Share(route.subset or Subset(), 100.0),)
@@ -42,7 +45,7 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Remove the split between versions, but keep its shares' common conditions."""
+    """Remove the split between versions, but keep conditions that all shares have."""
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)

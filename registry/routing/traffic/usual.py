@@ -98,22 +98,24 @@ class UsualCalls:
             return
         history.passed += passed
         history.hung += counts.hung + counts.timeouts
-        if passed > counts.errors:  # The latencies include those of failed calls.
+        # The latencies include those of failed calls, so add them only if more calls
+        # passed than failed.
+        if passed > counts.errors:
             add_latencies(history.latencies, counts.latencies)
         least_ms = PERIOD_MS if history.periods else FIRST_PERIOD_MS
         if history.passed >= MIN_SUCCESSES and at_ms - history.began_ms >= least_ms:
             history.end_period(at_ms)
 
     def of(self, service: str) -> Usual | None:
-        """Return what is usual; None before the first period has ended."""
+        """Return a service's usual calls; None until its first period has ended."""
         history = self.histories.get(service)
         return history.usual if history else None
 
     def longest_ms(self, service: str, now_ms: int) -> float | None:
         """Return the longest duration that is still normal for a call; None if unknown.
 
-        The latest successes count at once. So during an overload, the result grows as
-        the queues do.
+        The latest successful calls affect the result at once. So during an overload,
+        the result grows as the service's queues grow.
         """
         one = self.histories.get(service)
         if one is None or (one.passed < MIN_SUCCESSES and not one.usual):

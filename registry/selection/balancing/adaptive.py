@@ -40,10 +40,11 @@ FADE_S = 10.0
 # The instance that was drawn first gets the call, unless its cost exceeds another drawn
 # instance's cost by more than this factor.
 TOLERANCE = 2.0
-# Added to each latency, so that smaller differences are ignored as noise.
+# Added to each latency, so that differences smaller than this are ignored as noise.
 NOISE_S = 0.005
 # The instance that was drawn first gets a trial call, whatever its cost, if none of its
-# calls has been reported for this time and during this many calls to other instances.
+# calls has been reported for a while. "A while" means both TRIAL_AFTER_S seconds and
+# TRIAL_AFTER_CALLS calls to other instances.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
 # An untracked pick does not count in the load, and its result may never be reported. So
 # up to this many untracked picks per instance count as calls in flight, until the
@@ -63,8 +64,8 @@ RATE_NOISE = 0.2
 # The mean latency is taken over this many calls. With 8, one outlier would override the
 # weights.
 MEAN_CALLS = 16
-# An instance counts as silent, and so may hang, once this many results are missing that
-# its weight would lead us to expect.
+# An instance's weight says how many results to expect from it. Once this many of them
+# are missing, the instance counts as silent, which means that it may hang.
 SILENT_AFTER = 8
 # Below this success rate, an instance refuses nearly all calls.
 MIN_RATE = 0.1
@@ -158,7 +159,9 @@ class Adaptive(BalancingPolicy):
         if is_good and record.is_on_trial:
             record.latency_s, record.bad = took_s, 0.0
         kept = exp((record.at_s - self._now_s) / FADE_S)
-        if is_good:  # A quick failure must not attract more calls.
+        # Only a good call may lower the latency, because a quick failure must not
+        # attract more calls.
+        if is_good:
             record.latency_s = kept * record.latency_s + (1 - kept) * took_s
         record.latency_s = max(record.latency_s, took_s)
         record.bad = kept * record.bad + is_bad
@@ -179,8 +182,8 @@ class Adaptive(BalancingPolicy):
     def _rivals(self, pool: Pool, load: Load) -> Iterator[int]:
         """Draw instances, and yield the ranks of those that compete for the call.
 
-        The first draw is always yielded first. The other draws follow if they may take
-        the call from it.
+        The instance that was drawn first is always yielded first. Each of the others is
+        yielded only if it may take the call away from that instance.
         """
         ranks = self._draw(pool)
         yield ranks[0]
@@ -193,17 +196,18 @@ class Adaptive(BalancingPolicy):
         for rank, record in zip(ranks[1:], others, strict=True):
             id, size = pool.ids[rank], pool.weights[rank] / pool.weights[ranks[0]]
             if is_silent or first.is_worse_than(record):
-                # The first draw looks bad, but may only be busy. So the other instance
-                # must still have some successes to take the call.
+                # The instance that was drawn first looks bad, but may only be busy. So
+                # the other instance takes the call only if it has a minimum success
+                # rate.
                 is_rival = record.success_rate >= min(least_rate, MIN_RATE)
             else:
                 is_rival = record.success_rate >= least_rate and (
                     size >= 1
-                    # A lighter instance competes if the first draw has too much load
-                    # for its weight.
+                    # An instance with a lower weight competes if the instance that was
+                    # drawn first has too much load for its own weight.
                     or (calls + first.bad) * size > load(id) + record.bad + 1
-                    # It also competes by chance, so that nearly equal weights behave
-                    # like equal weights.
+                    # The lighter instance also competes by chance, so that nearly equal
+                    # weights behave like equal weights.
                     or self._random() < size**3
                 )
             if is_rival:
@@ -218,8 +222,8 @@ class Adaptive(BalancingPolicy):
     def _begins_trial(self, record: _Record) -> bool:
         """Begin a trial call if the instance is due for one, and return True if so.
 
-        A high cost would need minutes to decay. A successful trial call resets it at
-        once.
+        Without a trial call, an instance's high cost would need minutes to decay. A
+        successful trial call resets the cost at once.
         """
         is_due = (
             self._now_s - record.at_s >= TRIAL_AFTER_S
@@ -230,7 +234,10 @@ class Adaptive(BalancingPolicy):
         return is_due
 
     def _draw(self, pool: Pool) -> list[int]:
-        """Draw the ranks of up to DRAWS distinct instances, the first by weight."""
+        """Draw the ranks of up to DRAWS distinct instances.
+
+        The first instance is drawn by weight.
+        """
         count, point = len(pool.ids), self._random() * pool.sums[-1]
         ranks = [min(bisect_right(pool.sums, point), count - 1)]
         while len(ranks) < min(DRAWS, count):

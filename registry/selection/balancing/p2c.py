@@ -11,11 +11,12 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
 
 
 class PowerOfTwoChoices(BalancingPolicy):
-    """Draws two instances by weight, and picks the lower (load + 1) / weight.
+    """Draws two instances by weight, and picks the less loaded one.
 
-    If neither has a call in flight, which is always the case with untracked picks, the
-    instance that was drawn first is picked. That way the picks follow the weights. The
-    formula alone would never pick the instance with the lower weight.
+    "Less loaded" means a lower (load + 1) / weight. If neither instance has a call in
+    flight, which is always the case with untracked picks, the instance that was drawn
+    first is picked. That way the picks follow the weights. The formula alone would
+    never pick the instance with the lower weight.
     """
 
     def pick(self, pool: Pool, *, key: str, load: Load) -> int:
@@ -31,7 +32,8 @@ class PowerOfTwoChoices(BalancingPolicy):
         if drawn >= before:
             drawn += weights[first]
         second = min(bisect_right(sums, drawn), last)
-        if second == first:  # A rounding error, with very different weights.
+        # This happens only by a rounding error, if the weights are very different.
+        if second == first:
             second = first + 1 if first < last else first - 1
         one, other = load(pool.ids[first]), load(pool.ids[second])
         if not one and not other:

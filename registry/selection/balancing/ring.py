@@ -37,9 +37,9 @@ from struct import Struct
 POINTS = 12
 # Probes per key. One digest holds this many 32-bit numbers.
 PROBES = 16
-# The minimum weight, relative to the heaviest id. Lighter ids are raised to it, because
-# larger differences make the search slow. Only in that case does one id's weight affect
-# unrelated keys.
+# The minimum weight, relative to the heaviest id. Lower weights are raised to this
+# minimum, because larger differences make the search slow. Only when a weight is raised
+# does one id's weight affect unrelated keys.
 LIGHTEST = 1 / 16
 # This limit lets a 32-bit position and its id's number fit in one float. Floats sort
 # three times as fast as pairs.
@@ -57,12 +57,12 @@ class Ring:
     """
 
     def __init__(self, ids: Sequence[str], weights: Sequence[float]) -> None:
-        """Raises ValueError for more than ``MAX_IDS``."""
+        """Raises ValueError if there are more than ``MAX_IDS`` ids."""
         if len(ids) > MAX_IDS:
             raise ValueError(f"a ring takes {MAX_IDS} ids")
-        # The fractional part of a point encodes the number of its id in sorted order.
-        # It identifies the id, and breaks ties between equal distances in the same way
-        # in every ring.
+        # The fractional part of a point encodes which id the point belongs to, as that
+        # id's index among the sorted ids. The fraction also breaks ties between equal
+        # distances, in the same way in every ring.
         self._order = sorted(range(len(ids)), key=ids.__getitem__)
         points: list[float] = []
         for number, rank in enumerate(self._order):

@@ -26,7 +26,7 @@ from math import floor
 
 from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Random
 
-# Picks after which virtual time starts again at 0, as large floats lose precision.
+# Virtual time starts again at 0 after this many picks, as large floats lose precision.
 REBASED = 1 << 20
 # The longest interval between two picks of one candidate, counted in picks. The cap
 # keeps sums of these intervals finite with any weights.

@@ -105,8 +105,8 @@ class Register(
     # could clash with this registration's (see ``name_claims``). Ignored before schema
     # 12.
     rights: tuple[str, ...] | None = None
-    # True if the command changes only a part of an existing registration. If that
-    # registration is blocked from a name, it then stays blocked, even if this command's
+    # True if the command changes only a part of an existing registration. In that case,
+    # a registration that is blocked from a name stays blocked, even if this command's
     # token has more permissions. Blocks exist since schema 12.
     keeps_bars: bool = False
     # Each cluster-wide limit has a small extra reserve, which is for clients that have
@@ -128,7 +128,7 @@ class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True)
     # Schema 5: the service for which the client's permission was checked. The command
     # is refused if the registration now belongs to another service. Empty accepts any.
     name: ServiceName = ServiceName("")
-    # Ignored before schema 11: how the program crashed. Empty for an orderly shutdown.
+    # How the program crashed. Empty for an orderly shutdown. Ignored before schema 11.
     crashed: str = ""
 
 
@@ -163,7 +163,7 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
     # start of its response body. These replace the stored bodies.
     bodies: tuple[tuple[str, str], ...] = ()
-    # With a failed check: the wall time of the last probe that passed, or 0. The
+    # Only with a failed check: the wall time of the last probe that passed, or 0. The
     # instance may have died at any time after that, and a replacement may already have
     # started. Ignored before schema 15.
     alive_ms: int = 0
@@ -321,8 +321,8 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     # command, so that a newer drain is not ended by mistake. 0 ends any drain.
     drained_at: int = 0
     # Undrain also ends the maintenance of all instances at the address. If this id is
-    # set, it ends only the maintenance of the instance with this registration. Ignored
-    # before schema 9, when an address has only one instance.
+    # set, Undrain ends only the maintenance of the instance with this registration.
+    # Ignored before schema 9, when an address had only one instance.
     service_id: ServiceId = ServiceId("")
 
 
@@ -525,7 +525,8 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     at_ms: int
 
 
-# For ``ReportSync.expected``, since schema 12: replace any report of the same client.
+# A value for ``ReportSync.expected``, since schema 12. It lets the command replace any
+# earlier report from the same client.
 SAME_CLIENT = -1
 
 
@@ -571,8 +572,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # Schema 12: ``source_error`` concerns only a part of the source, and the process
     # still syncs the rest.
     is_partial: bool = False
-    # Schema 12, also set by the replica: the services that the sync's token may
-    # register. Empty if unknown.
+    # Schema 12: the services that the sync's token may register. Empty if unknown. Like
+    # ``unrenewed``, this is set by the replica that receives the report.
     rights: tuple[str, ...] = ()
     # Schema 12. The catalog sets this when the sync expires, if the sync had no copies
     # left, or only drained ones.
@@ -593,7 +594,10 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
-    """Store a sync's report. A report from another process begins a new term."""
+    """Store a sync's report.
+
+    If a different process sent the previous report, a new term of the sync begins.
+    """
 
     schema: int = SchemaOf.syncs
     name: str
@@ -614,8 +618,8 @@ class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
     fence: Fence
     service_ids: tuple[ServiceId, ...]
     at_ms: int
-    # Ignored before schema 11: how their programs crashed. Empty for an orderly
-    # shutdown.
+    # How the programs behind these copies crashed. Empty for an orderly shutdown.
+    # Ignored before schema 11.
     crashed: str = ""
 
 
@@ -780,12 +784,12 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # How many of the ``given_up`` calls seem to have hung, for example because they
     # waited far longer than successful calls take; see ``selection.hung_calls``.
     hung: int = 0
-    # The errors that were timeouts, and suggest that the service hangs.
+    # The errors that were timeouts. They suggest that the service hangs.
     timeouts: int = 0
     # ``overdue`` counts calls that became overdue but have not ended, so they are not
     # included in ``calls``. ``waiting`` counts each such call again every few seconds
     # while it still waits. Version 0.6.0 ignores these and all later fields. Before
-    # schema 15, only ``results`` among them is set.
+    # schema 15, ``results`` is the only one of those fields that is set.
     overdue: int = 0
     waiting: int = 0
     # The duration of the longest finished call, if it took several seconds.
@@ -796,8 +800,8 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # address, or 0 for the combined counts of all other callers with that token.
     source: int = 0
     # Callers may delay their reports of successes. This is the average delay: how long
-    # before the start of ``span_ms`` the calls began. It is at least 1 while callers
-    # are allowed to delay their next reports.
+    # before the start of the counted period (``span_ms``) the calls began. The value is
+    # at least 1 while callers are allowed to delay their next reports.
     deferred_ms: int = 0
 
 
@@ -859,8 +863,8 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # The start time of the canary release's step that was current at the first of these
-    # calls. 0 if the service had no release.
+    # When the canary release began the step during which the first of these calls was
+    # counted. 0 if the service had no release.
     step_ms: int
     versions: tuple[VersionCounts, ...]
     # How long these counts have waited for room in the log.
@@ -901,7 +905,8 @@ class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
 
     schema: int = SchemaOf.tokens
     name: str
-    # The position at which the name's tokens were last set; 0 if it has none.
+    # The log position at which the tokens with this name were last set; 0 if no token
+    # has this name.
     expected: int
     tokens: tuple[StoredToken, ...]
     at_ms: int

@@ -38,7 +38,7 @@ class CatalogEvent(
 
     # The kind of event: one of the constants below, such as ``REGISTERED``.
     what: str
-    # Its number among the events of the same command.
+    # The event's number among the events of the same command.
     number: int
     name: ServiceName
     # For events about a registration, ``before`` and ``after`` are empty.

@@ -82,7 +82,7 @@ class ExpiringMap[Record: Timed]:
             del self._by_term[former.term][name]
 
     def drop_oldest(self) -> None:
-        """Remove the oldest record of the retention that has the most records."""
+        """Remove the oldest record from the retention period with the most records."""
         records = max(self._by_term.values(), key=len)
         self.drop(next(iter(records)))
 
@@ -93,7 +93,10 @@ class ExpiringMap[Record: Timed]:
     def take_before(
         self, term: Retention, position: int, count: int
     ) -> list[tuple[ServiceName, Record]]:
-        """Remove up to ``count`` records of a retention that predate a log position."""
+        """Remove and return up to ``count`` records from before a log position.
+
+        Only records with the retention ``term`` are removed.
+        """
         taken: list[tuple[ServiceName, Record]] = []
         while len(taken) < count and 0 < self.oldest(term) < position:
             taken.append(next(iter(self._by_term[term].items())))

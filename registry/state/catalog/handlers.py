@@ -273,7 +273,7 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
         return registration
     merging.respell(state, key, when)
     # If the merged instance had too many registrations, the merge may have ended the
-    # one with this id. Remove its tombstone, as the id is in use again.
+    # registration with this id. Remove its tombstone, as the id is in use again.
     state.tombstones.ended.forget(registration.service_id)
     return replace(registration, host=target[1])
 
@@ -366,8 +366,8 @@ def _shares_with_pods(claim: Lease | Gone, new: Registration) -> bool:
     """True if a pod comes back to the address from which it was evicted.
 
     That shows that the pod is alive, and that several pods share the address, as with
-    ``hostNetwork``. The caller then clears the registration's ``pod``, so that it
-    neither evicts other pods nor is evicted by them.
+    ``hostNetwork``. The calling code then clears the registration's ``pod``, so that
+    the registration neither evicts other pods nor is evicted by them.
     """
     old = claim.registration
     is_evicted = isinstance(claim, Gone) and kind_of(claim.cause) is CauseKind.REPLACED
@@ -535,9 +535,9 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
         return False
     if command.status is Status.HEALTHY:
         return bool(failing)
-    # Passing results do not always prove the verdict wrong. A check without a name
-    # stores no result at all, and a flapping check keeps its instance unhealthy even
-    # while it passes. In these two cases the verdict is accepted.
+    # Passing results do not always prove the command's status wrong. A check without a
+    # name stores no result at all, and a flapping check keeps its instance unhealthy
+    # even while the check passes. In these two cases the command's status is accepted.
     has_single = registration.has_single_check
     is_failure = kind_of(command.cause) is CauseKind.CHECK_FAILED
     is_waiting = command.status is Status.STARTING
@@ -734,10 +734,11 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
 
 
 def _is_replaced(state: State, former: Registration) -> bool:
-    """True if another service took the address exclusively after this registration.
+    """True if another service has since taken the address exclusively.
 
-    Then a heartbeat must not revive it. Comparing generations at the heartbeat is
-    cheaper than searching all expired registrations at the exclusive Register.
+    Then a heartbeat must not revive the registration. Comparing generations when a
+    heartbeat arrives is cheaper than searching all expired registrations on each
+    exclusive Register.
     """
     name, host, port = key_of(former)
     newest_first = _at(state, host, port, is_newest_first=True)
@@ -753,7 +754,7 @@ def expire(state: State, position: int, command: Expire) -> Outcome:
     """End each lease that was not renewed since the leader saw it."""
     when = When(position, command.at_ms)
     # An Expire of schema 1 also removed registrations that have a check. Replaying an
-    # old log must give the same state, so such a command still does (I1).
+    # old log must give the same state, so such a command still removes them (I1).
     keeps_checked = command.schema >= SchemaOf.own_checks
     codes = [
         _expire(state, item, when, keeps_checked=keeps_checked)
@@ -778,7 +779,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     if keeps_checked and registration.is_probed and is_last:
         # Keep the registration as unhealthy, because its check may pass again.
         # Advancing ``renewed_at`` voids a duplicate Expire from a leader that had not
-        # seen this one.
+        # yet seen this Expire.
         state.leases[item.service_id] = Lease(
             registration, when.position, lease.heartbeat_ms, lease.size_bytes, True
         )

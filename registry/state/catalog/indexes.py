@@ -25,9 +25,9 @@ from registry.state.catalog.store import Section, Store, free
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import is_remote
 
-# The key of an annotation. If a registration asks for an id that a service of another
-# token already has, it gets a substitute id, and this annotation holds the requested
-# id. The key is stored in the log, so it must never change.
+# The key of an annotation. A registration may ask for an id that another token's
+# service already has. The registration then gets a substitute id, and this annotation
+# holds the requested id. The key is stored in the log, so it must never change.
 STANDS_FOR = "stands_for"
 # The key and value of the annotation that marks a machine's record as having left the
 # cluster. The leader removes such a record once it affects no instance.
@@ -60,7 +60,7 @@ class SortedNames:
     def add(self, name: ServiceName) -> None:
         """Add a name that is not there yet."""
         names = self._sorted
-        if not names or names[-1] < name:  # A restore adds them in order.
+        if not names or names[-1] < name:  # A restore adds the names in sorted order.
             names.append(name)
         else:
             insort(names, name)

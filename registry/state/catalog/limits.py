@@ -99,13 +99,13 @@ LINKS_SHARE = 0.5
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
 # How many ended registrations are remembered for `registry why`. They were
-# deregistered, evicted by another service, or dropped because their instance had too
-# many registrations.
+# deregistered, evicted by another service before schema 9, or dropped because their
+# instance had too many registrations.
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
 # A service keeps its claim on a name or tag ("I had it first") for a while after its
-# last registration with that name or tag has ended. These are the most such unused
-# claims in total, and the most on the tags of one service.
+# last registration with that name or tag has ended. These are the limits on such unused
+# claims: in total, and for the tags of one service.
 MAX_LEFT_CLAIMS = 50_000
 MAX_LEFT_TAGS_OF_SERVICE = 256
 # How long expired registrations, ended registrations and unused claims on names are
@@ -144,16 +144,16 @@ MAX_RESERVED_NAMES = 50_000
 # The most outage records that are kept for each state: down, dismissed and idle.
 MAX_OUTAGES = 20_000
 # The catalog remembers recent problems of services, such as lost instances and crashes.
-# This is the most records for each kind of problem and each retention period.
+# It keeps at most this many records for each kind of problem and each retention period.
 MAX_SETBACKS = 20_000
-# An expectation says how many instances a service should have. This is the most that
-# operators may declare. Expectations from metadata are stored when a service's last
-# instance ends; they have their own limit of the same size.
+# An expectation says how many instances a service should have. Operators may declare at
+# most this many expectations. Expectations from metadata are stored when a service's
+# last instance ends; they have their own limit of the same size.
 MAX_EXPECTATIONS = 10_000
 # The most instances that can be expected of a service.
 MAX_EXPECTED = MAX_REGISTRATIONS
-# A dependency is one caller of one service. These are the most dependencies in total,
-# the most for one service, and the most for names that no service has.
+# A dependency is one caller of one service. These are the limits on dependencies: in
+# total, for one service, and for names that no service has.
 MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
@@ -244,7 +244,7 @@ LIMITS = Limits()
 def with_reserves(limits: Limits) -> Limits:
     """Return the limits with each cluster-wide one raised by ``RESERVE_PCT``.
 
-    They apply to clients that have few entries, so that such a client can still write
-    when another client has filled a limit.
+    The raised limits apply to clients that have few entries, so that such a client can
+    still write when another client has filled a limit.
     """
     return replace(limits, **{n: with_reserve(getattr(limits, n)) for n in _SHARED})

@@ -45,8 +45,8 @@ from registry.state.catalog.syncs import sync_handlers
 from registry.state.catalog.tokens.entries import TokenEntry
 from registry.state.catalog.views import Catalog
 
-# After a restore, the old state is freed in steps: this many entries with each applied
-# log entry, which takes a fraction of a millisecond.
+# After a restore, the old state is freed in steps. Each applied log entry frees this
+# many items of the old state, which takes a fraction of a millisecond.
 _FREED_AT_ONCE = 500
 # The most replaced states that may wait to be freed in steps. They pile up if snapshots
 # arrive faster than log entries. Beyond this limit, the oldest is freed at once.
@@ -143,7 +143,7 @@ class Listener(ABC):
         return
 
     def tokens_changed(self, entries: list[TokenEntry]) -> None:
-        """These entries of the cluster's tokens were added, changed or removed."""
+        """These stored tokens were added, changed or removed."""
         return
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
@@ -199,8 +199,9 @@ class CatalogMachine:
     @listeners.setter
     def listeners(self, listeners: tuple[Listener, ...]) -> None:
         self._listeners = listeners
-        # Keep only the listeners that override each frequent call. Calling a dozen
-        # listeners that ignore it would cost a microsecond per log entry.
+        # For each frequently called method, keep only the listeners that override it.
+        # Calling a dozen listeners that do nothing would cost a microsecond per log
+        # entry.
         self._on_renewed = _overriding(Listener.renewed, listeners)
         self._on_changed = _overriding(Listener.changed, listeners)
         self._on_instances = _overriding(Listener.instances_changed, listeners)
@@ -282,7 +283,7 @@ class CatalogMachine:
                     listener.versions_counted(command)
 
     def applied(self, index: int) -> None:
-        """Make ``index`` the catalog's index: its entry is applied completely."""
+        """Note that the entry at ``index`` is fully applied; advance the index."""
         state, changes = self._state, self._state.changes
         state.index = index
         if state.claims.changed:
@@ -374,7 +375,7 @@ class CatalogMachine:
         return snapshot.write(self._state)
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Replace the state by a snapshot's, in steps. The last step swaps it in.
+        """Load a snapshot in steps. The last step replaces the current state.
 
         Raises ValueError if the chunks are not a complete snapshot that this version
         can read.
@@ -387,13 +388,15 @@ class CatalogMachine:
 
     def _adopt(self, restored: State) -> None:
         # If the snapshot has older schema rules than the current state, keep the
-        # current rules. Listeners read the catalog before ``agreed`` is called again.
+        # current rules, because listeners read the catalog before ``agreed`` is called
+        # again.
         if restored.rules.schema < self._state.rules.schema:
             restored.rules = self._state.rules
         restored.events.logs_registrations = self._state.events.logs_registrations
         self._replaced.append(self._state)
         if len(self._replaced) > _MAX_REPLACED:
-            # Freed at once: a short stall is better than running out of memory.
+            # Free the oldest replaced state at once: a short stall is better than
+            # running out of memory.
             self._replaced.popleft()
         self._state = restored
         self.catalog.adopt(restored)

@@ -25,8 +25,8 @@ def count_of(stores: Stores, kind: Past) -> int:
 def trim(state: State, _position: int, command: Trim) -> Outcome:
     """Drop the oldest records of one kind, a bounded number at a time.
 
-    The outcome does not include the number of dropped records. It must be equal on all
-    replicas, but they may remember different ended registrations.
+    The outcome does not include the number of dropped records. An outcome must be equal
+    on all replicas, but the replicas may remember different ended registrations.
     """
     records, drop_oldest = _records(state, command.records)
     for _ in range(min(TRIMMED_AT_ONCE, len(records) - max(0, command.keep))):

@@ -83,7 +83,7 @@ class Slot(
 
     @property
     def instance_key(self) -> InstanceKey:
-        """The key of its instance."""
+        """The key of this slot's instance."""
         return self.key
 
 
@@ -162,9 +162,9 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     """An immutable view of a service that has at least one instance.
 
     ``instances``, ``healthy`` and ``listed`` have at most one instance for each
-    address. If an address has several instances, they have its representative (see
-    ``Crowd``). To filter instances, call ``preferring`` or ``listed_of``. To get all
-    instances, call ``every``.
+    address. If an address has several instances, these lists hold only the address's
+    representative (see ``Crowd``). To filter instances, call ``preferring`` or
+    ``listed_of``. To get all instances, call ``every``.
     """
 
     name: ServiceName

@@ -59,12 +59,12 @@ class SchemaOf:
     addresses_by_value = _Rule(
         6, "one instance for all spellings of an address, such as fd00::a and [FD00::A]"
     )
-    # From this schema on, the CLI of version 0.1.0 cannot read snapshots. A snapshot
-    # that this CLI downloads therefore no longer counts as a backup.
+    # The CLI of version 0.1.0 cannot read snapshots of this schema or later. A snapshot
+    # that this old CLI downloads therefore no longer counts as a backup.
     snapshots_outgrow_first_release = _Gate(6)
     # A lenient check is one whose failure does not override heartbeats. Before this
-    # schema, such a check is stored as an ordinary check. From this schema until
-    # ``lenient_checks``, it is dropped instead.
+    # schema, such a check is stored as an ordinary check. From this schema until the
+    # schema of ``lenient_checks``, the check is dropped instead.
     no_strict_stand_in = _Gate(6)
 
     named_checks = _Gate(
@@ -106,8 +106,9 @@ class SchemaOf:
     # After a drain or a maintenance, an instance's `since` is the time at which it was
     # listed again.
     since_follows_return = _Rule(9)
-    # Consul reads merge services whose names differ only in letter case. The index of
-    # such a read also rises when a machine changes or one of those services is removed.
+    # A read through Consul's API merges services whose names differ only in letter
+    # case. The index of such a read also rises when a machine changes or one of those
+    # services is removed.
     consul_merged_reads = _Gate(9)
     # A Spring instance is stored under the id that Eureka would give it. Version 0.2.0
     # used another id.
@@ -192,8 +193,8 @@ class SchemaOf:
         13, "a failover also replaces cut-off instances, and avoids vacated addresses"
     )
     # Lookups that find no instance can make a service count as down even during a
-    # failover. For a service that has only ever run in another datacenter, they can
-    # also do so after the failover has ended.
+    # failover. If the service has only ever run in another datacenter, such lookups can
+    # also make it count as down after the failover has ended.
     misses_in_failover = _Rule(
         13, "callers that a failover does not serve make a service down"
     )
@@ -204,8 +205,8 @@ class SchemaOf:
     # Rolling back a canary can also stop listing the instances of that version.
     unlisting = _Rule(13, "`registry canary --unlist`")
     seven_replicas = _Gate(13, "seven replicas")
-    # An ``Expect`` command can compare-and-set: it can name the expected number of
-    # instances that it replaces.
+    # An ``Expect`` command can compare-and-set: it can name the old expectation (a
+    # number of instances) that it must replace.
     guarded_expectations = _Gate(13, "`registry apply` and `dump`")
     # The cluster can store tokens, and their last use.
     tokens = _Gate(13, "tokens in the cluster, and the last use of each token")

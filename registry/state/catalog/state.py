@@ -102,10 +102,10 @@ class State(Stores):
     ) -> None:  # fmt: skip
         """Add a registration as the newest of its instance, and set the status.
 
-        The registration replaces the one with the same id, which may have had another
-        instance. If the instance has too many registrations, its oldest one ends, as if
-        it had been deregistered. With ``has_passed``, the checks of a new registration
-        begin as passing.
+        The registration replaces the one with the same id, which may have belonged to
+        another instance. If the instance has too many registrations, its oldest one
+        ends, as if it had been deregistered. With ``has_passed``, the checks of a new
+        registration begin as passing.
         """
         registration = lease.registration
         service_id, own = registration.service_id, instance_key(registration)
@@ -143,8 +143,8 @@ class State(Stores):
             since_ms = slot.since_ms
         kind = SeparateSlot if registration.is_separate else Slot
         key = own[:3] if slot is None else slot.key
-        # Show the new instance before leaving the old one, so that the service does not
-        # disappear when a registration moves.
+        # Show the registration's new instance before removing it from its old instance,
+        # so that the service does not disappear when a registration moves.
         self.show(kind(key, ids, status, cause, since_ms), when)
         if former is not None:
             self.instances.weigh(former, -1)
@@ -212,7 +212,7 @@ class State(Stores):
     def _others(
         self, slot: Slot, service_id: ServiceId, when: When
     ) -> tuple[ServiceId, ...]:
-        """Return the instance's other registrations, after making room for this one."""
+        """Return the instance's other registrations, leaving room for a new one."""
         ids = slot.ids
         if service_id in ids:
             return tuple([other for other in ids if other != service_id])
@@ -222,7 +222,7 @@ class State(Stores):
         return ids[1:]
 
     def displace(self, service_id: ServiceId, status: Status, when: When) -> None:
-        """End a registration because its instance has too many.
+        """End a registration because its instance has too many registrations.
 
         The caller must remove the id from the instance. ``status`` is the instance's
         current status.
@@ -232,7 +232,7 @@ class State(Stores):
         self.tombstones.ended.remember(gone_of(lease, status, DISPLACED, when))
 
     def remove(self, service_id: ServiceId, when: When, cause: str) -> Lease:
-        """Remove a registration; its instance disappears with the last one."""
+        """Remove a registration, and its instance if no other registration is left."""
         lease = self._pop_lease(service_id, when)
         was_renewed = lease.renewed_at > lease.registration.generation
         self._bring_back(lease, when, cause)

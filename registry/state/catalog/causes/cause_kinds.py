@@ -152,7 +152,8 @@ _OF_BREAKERS = re.compile(
 )
 # A long cause is truncated, perhaps in the middle of the service's name.
 _REPLACED = re.compile(rf"{texts.REPLACED}(\S+) belongs to (\S+)( now)?")
-# A token's name contains no quotation mark, so the next one ends the author.
+# A token's name contains no quotation mark, so the author's name ends at the next
+# quotation mark.
 _AUTHOR = re.compile(r"policy \w+" + texts.by_author('([^"]*)'))
 
 # Matches the cause of a probe that received no data from its target. The phrases come
@@ -165,7 +166,7 @@ _SILENT = re.compile(
 
 @lru_cache(maxsize=4_096)
 def kind_of(cause: str) -> CauseKind:
-    """Return the kind of a cause that any version has stored."""
+    """Return the kind of a cause, whichever version of the registry stored it."""
     if (whole := _BY_WHOLE_TEXT.get(cause)) is not None:
         return whole
     for beginning, kind in _BY_BEGINNING:

@@ -53,7 +53,8 @@ CRASHED = "crashed: "
 PORT_CLOSED = "port_closed: "
 REPLACED = "replaced: "
 RESPELLED = "the same address as "
-# In a snapshot of schema 1, each tombstone's cause is just this prefix, with no rest.
+# In a snapshot of schema 1, each tombstone's cause is just this prefix, with nothing
+# after it.
 EXPIRED = "lease_expired"
 EXPIRED_WITH_CHECK = "lease_expired: no heartbeat or passing check"
 SYNC_EXPIRED = "lease_expired: no report of the sync"
@@ -231,7 +232,7 @@ def expired(after_s: float, *, has_check: bool) -> str:
 
 
 def expired_again(after_s: float) -> str:
-    """Return the cause for finally removing an expired instance kept as unhealthy."""
+    """Return the cause for removing an expired instance that stayed unhealthy."""
     return f"{UNHEALTHY_TOO_LONG} {after_s:g} s"
 
 

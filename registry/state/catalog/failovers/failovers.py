@@ -13,10 +13,10 @@ and never stored.
    in panic mode before that upgrade, this rule takes effect at the service's next
    change.
 2. If several links qualify, the first in the operator's order is used. But a link's
-   datacenter may be gone. Therefore a link ranks lower if it had been silent for
-   ``GONE_S`` when another link last reported. It ranks last if it has ended, or has
-   been unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if all
-   its copies are of versions that the source has rolled back or retired.
+   datacenter may be gone. Therefore a link ranks lower if its last report is more than
+   ``GONE_S`` older than another link's. It ranks last if it has ended, or has been
+   unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if all its
+   copies are of versions that the source has rolled back or retired.
 3. No stand-in has the address of one of the service's own instances. Since schema 13,
    it cannot have the address of a lost local instance either (see ``vacated``). A call
    to such an address would arrive in this datacenter, not in the other.
@@ -108,10 +108,11 @@ class Failover:
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
-        """Return the names that ``copy`` (or, if None, any stand-in) is blocked from.
+        """Return the names that a stand-in is blocked from.
 
-        A stand-in is blocked from the names of other services in this datacenter,
-        unless the cluster runs without tokens.
+        ``copy`` is the stand-in's registration. If it is None, the result has the names
+        that every stand-in is blocked from. A stand-in is blocked from the names of
+        other services in this datacenter, unless the cluster runs without tokens.
         """
         link = self._links.get(link_name(self.datacenter))
         if link is not None and not link.report.client:

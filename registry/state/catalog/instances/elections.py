@@ -122,9 +122,9 @@ class Elections(Store):
     def put(self, name: ServiceName, election: Election, position: int) -> None:
         """Add or replace an election, and reserve the DNS name ``leader.SERVICE``.
 
-        ``position`` is the command's log position. It records when the name was
-        reserved, which decides conflicts with other services. With 0, that is not
-        recorded.
+        ``position`` is the command's log position. It is stored as the time of the
+        reservation, which decides conflicts with other services. If ``position`` is 0,
+        no time is stored.
         """
         self._claims.add_claims(_claims_of(name, election), position)
         if (former := self.entries.get(name)) is not None:

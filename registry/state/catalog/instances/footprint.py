@@ -9,20 +9,20 @@ from collections.abc import Hashable
 
 from registry.model import Registration
 
-# Measured; see "Method" in docs/operations/sizing.md. PROBE_BYTES includes the probe's
-# entry in the leader's schedule. TAG_BYTES includes the entry in ``NameClaims`` that
-# reserves the tag's DNS name.
+# These sizes were measured; see "Method" in docs/operations/sizing.md. PROBE_BYTES
+# includes the probe's entry in the leader's schedule. TAG_BYTES includes the entry in
+# ``NameClaims`` that reserves the tag's DNS name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
-# A registration with at most this many metadata values, or tags, is charged for their
-# memory even if it shares them with other registrations.
+# If a registration has at most this many metadata values, it is charged for their
+# memory even if other registrations share them. The same holds for tags.
 FEW = 4
 
 
 def parts_bytes(registration: Registration) -> int:
     """Estimate the memory of a registration's metadata, tags, annotations and checks.
 
-    The estimate assumes that it shares none of them with other registrations.
+    The estimate assumes that none of these are shared with other registrations.
     """
     size_bytes = METADATA_BYTES * len(registration.metadata)
     size_bytes += ANNOTATION_BYTES * len(registration.annotations)

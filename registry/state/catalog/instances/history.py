@@ -26,9 +26,9 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 from registry.support.names.remote_names import is_among, is_remote
 
-# How many sequence numbers are tried one by one to find the oldest transition, before
-# asking the dict for its first key. Busy services can leave gaps of millions of
-# numbers.
+# To find the oldest transition, this many sequence numbers are tried one by one. After
+# that, the dict is asked for its first key, because busy services can leave gaps of
+# millions of numbers.
 MAX_TRIES = 64
 
 
@@ -46,8 +46,9 @@ class History:
         self.entries: dict[int, tuple[ServiceName, Transition]] = {}
         self._by_service: dict[ServiceName, list[int]] = {}
         self._next = 0
-        # A lower bound of the sequence numbers in ``entries``. Asking the dict for its
-        # first key would get slower as more of its first keys are removed.
+        # A lower bound of the sequence numbers in ``entries``. It avoids asking the
+        # dict for its first key, which gets slower as more of its first keys are
+        # removed.
         self._oldest = 0
 
     def __len__(self) -> int:

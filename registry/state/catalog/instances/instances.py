@@ -105,7 +105,8 @@ class Instances(Store):
     def slot(self, key: InstanceKey) -> Slot | None:
         """Return the stored record (slot) of an instance or a machine, or None."""
         slot = self.slots.get(key)  # type: ignore[arg-type]
-        if type(slot) is Slot:  # The usual case, without the cost of a slice.
+        # The usual case. It avoids the cost of slicing the key below.
+        if type(slot) is Slot:
             return slot
         if (slot := self.slots.get(key[:3])) is None:
             return self._machines.slots.get(key)
@@ -199,7 +200,7 @@ class Instances(Store):
         return sorted(self.addresses.of_host(host))
 
     def hosts(self) -> list[str]:
-        """Return a new list of the hosts and machine names that instances have given.
+        """Return a new list of the hosts and machine names of all instances.
 
         Each entry is normalized by ``host_value``, and may appear twice.
         """

@@ -1,4 +1,4 @@
-"""Makes an instance its service's leader, and ends that.
+"""Makes an instance its service's leader, and ends its leadership.
 
 ``elections`` has the rules.
 """
@@ -51,7 +51,8 @@ def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
     if leader:
         state.show(state.instances.slot_of(leader), when)
         state.relist(when)
-    # A restore has no wall time, so a leadership that it ends gets no history entry.
+    # A restore has no wall time. So if a restore ends a leadership, no history entry is
+    # written.
     if end is not LockEnd.RESTORED:
         cause = lead_ended(election.address, end)
         state.history.note((name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause)

@@ -127,8 +127,9 @@ class Machines(Store):
         # Instances without that field are matched to a machine by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries
-        # The last result of ``verdict``, cached with its arguments. A change of a
-        # record asks for the same verdict once for each instance on the machine.
+        # The last result of ``verdict``, cached with its arguments. When a machine's
+        # record changes, the same verdict is needed once for each instance on the
+        # machine.
         self._last: tuple[Hashable, _Verdict | None] = None, None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
@@ -180,15 +181,15 @@ class Machines(Store):
             self.guests.add(instance.registration)
 
     def over(self, registration: Registration) -> list[Instance]:
-        """Return the records that apply to a registration's instance."""
+        """Return the machine records that apply to a registration's instance."""
         return self._covering(self.reaching, registration) if self.slots else []
 
     def verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         """Return the status, cause and time that an instance gets from its machine.
 
-        ``status`` is the instance's own status. A maintenance of the machine overrides
-        a failure of the instance, but a failure of the machine does not. Returns None
-        if the instance keeps its status.
+        ``status`` is the instance's own status. If the instance has failed, maintenance
+        of its machine overrides that status, but a failure of the machine does not.
+        Returns None if the instance keeps its status.
         """
         r = registration
         case = r.machine or r.host, r.name, r.datacenter, status
@@ -208,7 +209,8 @@ class Machines(Store):
         return None
 
     def _covering(self, keys: _KeysByName, guest: Registration) -> list[Instance]:
-        # A remote instance may have the same address as a local machine.
+        # Local machines never cover a remote instance, although it may have the same
+        # address as one of them.
         if guest.datacenter:
             return []
         found = [self.shown[key] for key in keys.of(names_of(guest))]

@@ -115,9 +115,10 @@ def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceI
 
 
 def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) -> None:
-    """Give the merged instance at ``target`` the breaker of the key ``better``.
+    """Give the merged instance at ``target`` the breaker stored under ``better``.
 
-    If an operator has forced either breaker open or closed, the forced one wins.
+    If an operator has forced the breaker of either instance open or closed, the forced
+    breaker is used instead.
     """
     found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
     if not found:

@@ -20,9 +20,10 @@ several services:
 4. A claim outlives its last registration until a ``Forget`` command removes it.
    Otherwise a restart, or a tag that moves to another instance, would hand the name to
    a rival service.
-5. Copies from another datacenter claim nothing. Their token is unknown, so in a
-   failover they are blocked from each name that only other local services have claimed.
-   These blocks are not stored, so they begin and end with those claims.
+5. Copies from another datacenter claim nothing. Their token is unknown. So in a
+   failover they are blocked from a name if other local services have claimed it and
+   their own service has not. These blocks are not stored, so they begin and end with
+   those claims.
 6. An election in `db` claims `leader.db`, even while there is no leader.
 7. If a Consul or Eureka client has no permission to discover the senior service, its
    lookup of the name returns the blocked service instead.
@@ -57,14 +58,15 @@ from registry.support.names.remote_names import is_remote, plain_name
 # for the service's name in any letter case.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
-# WHOLE marks the claim on a service name with a dot, such as `primary.db`, as a DNS
-# name. WITH_PORT marks the claim on a service name such as `shop:80`, which xDS could
-# read as `shop`. The markers cannot collide with tags, which are lower case in a claim.
+# WHOLE marks the claim that a service with a dot in its name, such as `primary.db`, has
+# on that DNS name. WITH_PORT marks the claim on a service name such as `shop:80`, which
+# xDS could read as `shop`. The markers cannot collide with tags, which are lower case
+# in a claim.
 WHOLE, WITH_PORT = "DNS", "PORT"
 PORT = re.compile(r":[0-9]{1,5}\Z")
 
-# The tags that could be part of a service's name. Only these can make a DNS name that
-# collides with another service.
+# Matches the tags that could be part of a service's name. Only such a tag can form a
+# DNS name that collides with another service.
 _PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
 # `_NAME._TAG`, as in RFC 2782.
 _SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
@@ -90,8 +92,9 @@ class NameClaims(Store):
 
     A service's use of such a name is a *claim*; see ``Claim``.
 
-    Methods take the command's log position. With 0, as before schema 12, a claim is
-    only counted: its age is not recorded, and it ends with its last registration.
+    Methods take the command's log position. If that is 0, as it is before schema 12, a
+    claim is only counted: its age is not recorded, and it ends with its last
+    registration.
 
     Invariant: ``counts`` has each claim with its number of registrations. That number
     is 0 exactly if the claim is in ``left``. ``since`` has only claims that are in
@@ -114,11 +117,11 @@ class NameClaims(Store):
         # service has a limit, so that a service that keeps changing its tags cannot
         # evict the claims of others.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # For each claim in ``since``, this counts every (service, tag) that could
-        # compete with it, whether or not that claim exists. A new claim is looked up
-        # here to see whether an earlier rival exists. That is needed because
-        # ``_rivals`` does not find every rival: it finds `shop` from `shop:80`, but not
-        # `shop:80` from `shop`.
+        # For each claim in ``since``, this counts every (service, tag) pair that could
+        # compete with the claim, whether or not a service has claimed that pair. A new
+        # claim is looked up here to see whether an earlier rival exists. That is needed
+        # because ``_rivals`` does not find every rival: it finds `shop` from `shop:80`,
+        # but not `shop:80` from `shop`.
         self._contested: Counter[tuple[str, str]] = Counter()
         # Maps a lower-case name to its spellings in ``counts`` that have a capital
         # letter.
@@ -150,9 +153,9 @@ class NameClaims(Store):
     def is_free_for(self, name: str, tag: str) -> bool:
         """True if a failed-over service's stand-ins may be served under a name.
 
-        That needs two things. No registration of another service uses the name now. And
-        if another service still has an unused claim on the name, the service ``name``
-        has a claim on it too.
+        Two conditions must hold. First, no registration of another service may be using
+        that name now. Second, if another service still has an unused claim on that
+        name, the failed-over service must have a claim on it too.
         """
         rivals = self._rivals(ServiceName(name), tag)
         is_used = any(self.is_registered(*rival) for rival in rivals)
@@ -187,9 +190,11 @@ class NameClaims(Store):
     def stand_in_bars(
         self, name: ServiceName, copy: Registration | None = None
     ) -> tuple[Bar, ...]:
-        """Return the names that ``copy`` (or, if None, any stand-in) is blocked from.
+        """Return the names that a stand-in is blocked from.
 
-        DNS names with a dot are not covered. ``is_free_for`` has their stricter rule.
+        ``copy`` is the stand-in's registration. If it is None, the result has the names
+        that every stand-in is blocked from. DNS names with a dot are not covered:
+        ``is_free_for`` applies a stricter rule to those.
         """
         words = _eureka_names(copy) if copy and copy.annotations else ""
         return tuple(
@@ -386,7 +391,7 @@ def possible_rivals(name: str, tag: str) -> list[str]:
 
 
 def _readings(name: str, tag: str) -> list[tuple[str, str]]:
-    """Return every (service, tag) that could refer to the same name as this one.
+    """Return each (service, tag) that could mean the same name as the given pair.
 
     For example, the DNS name ``primary.db`` can mean a service of that name, or the tag
     ``primary`` of ``db``. The service names are in lower case.
@@ -445,8 +450,9 @@ def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim
     own = [SPELLING, WHOLE] if "." in name else [SPELLING]
     own += [WITH_PORT] if PORT.search(name) else []
     own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
-    # Only ASCII names can collide with a service's name. Their lower case is also the
-    # same in every Python version, so all replicas get the same result (I1).
+    # Only ASCII names can collide with a service's name. ASCII also converts to lower
+    # case the same way in every Python version, so all replicas get the same result
+    # (I1).
     others = (word.strip().lower() for word in words.split(",") if word.isascii())
     claims = [(name, tag) for tag in own]
     claims += [(ServiceName(other), SPELLING) for other in others if other]
@@ -471,10 +477,11 @@ def claims_of(registration: Registration) -> Sequence[Claim]:
 
 
 def barred_by(registration: Registration, tag: str = SPELLING) -> str:
-    """Return the service that had a name first and so blocks this registration, or ''.
+    """Return the service that blocks this registration from a name, or ''.
 
-    The name is the registration's service name, or the DNS name of ``tag``. A
-    registration that is blocked from its service name is also blocked from all tags.
+    The blocking service is the one that had the name first. The name is the
+    registration's service name, or the DNS name of ``tag``. A registration that is
+    blocked from its service name is also blocked from all tags.
     """
     for bar in registration.bars:
         if bar.name == registration.name and bar.tag in (SPELLING, tag):

@@ -6,9 +6,9 @@ There are two kinds of named check:
                together with the instance's status, which it derives from all probes.
     reported   The service sends the result, which is valid for the check's TTL.
 
-A reported result never changes the status that the monitor has stored. It only
-overrides the status that readers see, as a drain does. A passing probe therefore cannot
-undo a report, and a report cannot undo a failed probe.
+A reported result never changes the status that the monitor has stored. Like a drain, it
+only overrides the status that readers see. A passing probe therefore cannot undo a
+report, and a report cannot undo a failed probe.
 
 Invariant: a registration has one result for each named check, in the same order.
 """
@@ -202,7 +202,8 @@ def is_repeated(
 ) -> bool:
     """True if a TTL check's new result changes nothing that readers need to see.
 
-    That holds if the state is the same, and the check passes or has the same output.
+    That requires an unchanged state. Unless the check passes, it also requires an
+    unchanged output.
     """
     place = place_of(registration, finding.check_id)
     if place is None or not registration.checks[place].is_reported:

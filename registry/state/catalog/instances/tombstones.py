@@ -160,9 +160,9 @@ class GoneList:
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
         """Move a tombstone to ``free_id``, because a new registration takes its id.
 
-        This keeps the tombstone when the new registration's token has no permission for
-        the tombstone's service. The tombstone becomes the newest, so that the positions
-        stay in order.
+        The tombstone is moved, not erased, if the new registration's token has no
+        permission for the tombstone's service. The tombstone becomes the newest, so
+        that the positions stay in order.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations
@@ -211,15 +211,15 @@ class Tombstones(Store):
     def remember(self, gone: Gone, *, can_revive: bool = False) -> None:
         """Add the tombstone of a removed registration, unless its id is in use again.
 
-        That happens when a sync's copy has taken over the id.
+        The id is in use again if a sync's copy has taken it over.
         """
         if gone.registration.service_id not in self._leases:
             (self.gone if can_revive else self.ended).remember(gone)
 
     def replaced_with(self, check_id: str) -> list[Registration]:
-        """Return the registrations with this reported check that lost their address.
+        """Return the evicted registrations that have this TTL check.
 
-        A heartbeat can revive them.
+        They lost their address to another service, and a heartbeat can revive them.
         """
         gone = self.gone
         return [gone.entries[i].registration for i in gone.by_check.get(check_id, ())]
@@ -232,7 +232,10 @@ class Tombstones(Store):
         return found
 
     def after(self, index: int, limit: int) -> list[Gone]:
-        """Return up to ``limit`` tombstones per list after ``index``, oldest first."""
+        """Return the tombstones added after the log index ``index``, oldest first.
+
+        At most ``limit`` come from each of the lists ``gone`` and ``ended``.
+        """
         found: list[Gone] = []
         for gone_list in (self.gone, self.ended):
             newest = islice(reversed(gone_list.entries.values()), limit)

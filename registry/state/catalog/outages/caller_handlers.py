@@ -52,10 +52,10 @@ def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
 def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
     """Stop showing an outage, or an unknown name, until an instance is listed.
 
-    The command also clears the service's recent failures and lost instances, and works
-    for that purpose even while the service lists instances. If the service has no
-    outage record and ``command.expected`` is 0, the command dismisses the service's
-    missing leader instead.
+    The command also clears the service's recent failures and lost instances, even while
+    the service lists instances. If the service has no outage record and
+    ``command.expected`` is 0, the command instead stops showing that the service lacks
+    a leader.
     """
     name = command.name
     if is_remote(name):

@@ -89,8 +89,8 @@ class Callers(Store):
     def note(self, new: Dependency, position: int) -> None:
         """Merge a replica's report of a dependency into the stored record."""
         # A report without ``ways`` (how the caller looks the service up) adds no
-        # record. A replica sends it after a restart, to clear its mark that the caller
-        # is continuously active.
+        # record. A replica sends such a report after a restart, to clear the mark by
+        # which it declared the caller continuously active.
         if (former := self.entries.get(new.key)) is None:
             if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
                 self.put(replace(new, position=position))

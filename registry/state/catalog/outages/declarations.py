@@ -30,7 +30,7 @@ _WHOLE = re.compile(r" *([0-9]{1,7})(?:\.0)? *")
 class Expectation(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """How many instances a service should list. With 0, it may have none."""
+    """How many instances a service should list. 0 allows it to be empty."""
 
     instances: int
     is_by_operator: bool = False
@@ -70,7 +70,7 @@ class Expectations(Store):
 
     def __init__(self, max_of_term: int) -> None:
         self.by_operator: dict[ServiceName, Expectation] = {}
-        # From the metadata of services that have no instance any more.
+        # The expectations from the metadata of services that have no instance any more.
         self.left = ExpiringMap[Expectation](max_of_term)
 
     def of(
@@ -78,7 +78,7 @@ class Expectations(Store):
     ) -> Expectation | None:
         """Return the expectation in force.
 
-        ``service`` is None if it has no instance.
+        Pass None as ``service`` if the service has no instance.
         """
         if (own := self.by_operator.get(name)) is not None:
             return own

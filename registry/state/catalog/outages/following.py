@@ -56,8 +56,8 @@ def follow_outage(
     setbacks.follow_size(service, line.position)
     if state.rules.replacements:
         state.replacements.follow(service, line, before, alive_ms)
-    # Instances that a rollback has hidden count as listed here. If the service has no
-    # other instance, they are listed again at the end of this command.
+    # Instances that a rollback has hidden count as listed here, because they are listed
+    # again at the end of this command if the service has no other instance.
     unlistings = state.unlistings.entries
     if service.lists_any or (name in unlistings and unlistings[name].hidden):
         setbacks.follow_listed(name, outages.down.get(name), line.position)

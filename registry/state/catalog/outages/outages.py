@@ -53,7 +53,7 @@ class Outage(
     # registered.
     position: int
     since_ms: int
-    # The cause of the status change or the end of the instance at ``address``.
+    # Why the instance at ``address`` changed its status or ended.
     cause: str
     address: str
     reason: Reason = Reason.MISSED
@@ -87,8 +87,8 @@ class Outages(Store):
         # Maps a lower-case name to its spellings in ``_all`` that have a capital
         # letter.
         self._by_lower: Groups[str, ServiceName] = Groups()
-        # Schema 12: the owner and runbook from each service's last instance. A contact
-        # ends with the service's record.
+        # Schema 12: the owner and runbook (the *contact*) from each service's last
+        # instance. A contact is removed together with the service's outage record.
         self.contacts: dict[ServiceName, Contact] = {}
         # Schema 12: the elections of services that are down and have no instance. Each
         # resumes with the next instance, or ends when its service is no longer down.
@@ -100,7 +100,7 @@ class Outages(Store):
             yield from records.items()
 
     def spelled(self, name: str) -> tuple[ServiceName, ...]:
-        """Return the names of the records that have this name in any letter case."""
+        """Return the stored service names that equal ``name`` in any letter case."""
         lower = ServiceName(name.lower())
         plain = [lower] if lower in self._all else []
         return tuple(sorted([*plain, *self._by_lower.get(lower, ())]))
@@ -182,7 +182,7 @@ class Outages(Store):
             self.put(name, idle)
 
     def follow_excused(self, service: StoredService, line: Transition) -> None:
-        """Like ``follow``, for a service that lists nothing but is allowed to."""
+        """Like ``follow``, for an empty service that is allowed to be empty."""
         former, idle = self._all.get(service.name), idle_since(line)
         if former is None or not former.position:
             self.put(service.name, idle)
@@ -211,7 +211,7 @@ class Outages(Store):
     def lapse_before(self, position: int, count: int) -> None:
         """Change up to ``count`` services from down to idle, if their outage is old.
 
-        An outage is old if its last failure or empty lookup predates the log position.
+        An outage is old if its last failure or empty lookup came before ``position``.
         """
         for _ in range(count):
             if not 0 < self.oldest() < position:

@@ -6,9 +6,9 @@ if other instances have taken the dead instance's place.
 
 To decide that, each failure opens a *shortfall*, which records how many healthy
 instances the service needs to be as large as before. The shortfall closes when the
-service has that many, and a later scale-down does not reopen it. A closed shortfall
-only makes the service's state ignore instances that are dead: their lease has expired,
-and their port does not respond.
+service has that many, and a later scale-down does not reopen it. Once the shortfall is
+closed, the service's state ignores the dead instances, and only those. An instance is
+dead if its lease has expired and its port does not respond.
 """
 
 from collections.abc import Iterator
@@ -39,7 +39,7 @@ class Shortfall(
 
 
 class Replacements(Store):
-    """The shortfall of each service that has had a failure.
+    """Tracks whether each service has replaced its failed instances (``Shortfall``).
 
     Invariant: only a service with an instance that is not healthy has a record.
     """
@@ -49,7 +49,7 @@ class Replacements(Store):
         self.entries: dict[ServiceName, Shortfall] = {}
 
     def covers(self, instance: Instance) -> bool:
-        """True if an instance's port does not respond, and it has been replaced."""
+        """True if an instance has been replaced, and its port does not respond."""
         r = instance.registration
         record = self.entries.get(r.name)
         if record is None or not is_silent(instance.cause):

@@ -44,12 +44,12 @@ SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
 # once.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
-# A service is crashing after this many outages, crashes, or failures at one address,
-# each soon after the last.
+# A service counts as crashing after this many events in quick succession: outages,
+# crashes, or failures at one address.
 CRASHES = 3
 # After this many lookups that find no instance, the catalog assumes that callers need
-# the service, and marks it as down. A person who only checks on the service makes
-# fewer.
+# the service, and marks it as down. A person who only checks on the service makes fewer
+# lookups.
 LOOKS_OF_A_MISS = 4
 # Used to tell status transitions from other history entries, such as those of breakers.
 _STATUSES = frozenset(status.value for status in Status)
@@ -75,18 +75,19 @@ class Losses(_Stored, frozen=True, gc=False):
     at_ms: int
     address: str
     cause: str
-    # ``old`` is the number of lost instances that were lost at or before the time
-    # ``old_ms``. They are counted separately so that they can be forgotten after an
-    # hour; see ``_carried``. New instances replace the more recent losses first.
+    # ``old`` counts the instances that were lost at or before the time ``old_ms``. They
+    # are counted separately so that they can be forgotten after an hour; see
+    # ``_carried``. New instances replace the more recent losses first.
     old: int
     old_ms: int
 
     @property
     def term(self) -> Retention:
-        """How long the record is kept: an hour, or ten minutes once all are replaced.
+        """How long the record is kept.
 
-        During those ten minutes, the record keeps a new instance that has already
-        replaced one lost instance from counting as the replacement of another.
+        That is an hour, or ten minutes once all lost instances are replaced. During
+        those ten minutes, the record prevents one new instance from counting as the
+        replacement of two lost instances.
         """
         return Retention.HOUR if self.count else Retention.TEN_MINUTES
 
@@ -119,12 +120,12 @@ class Flap(_Stored, frozen=True, gc=False):
 
 
 class Flaps(ExpiringMap[Flap]):
-    """A record for each address of a service that has failed lately.
+    """A record for each of a service's addresses that has failed lately.
 
-    A full map accepts no new address. It does not drop its oldest record, because if
-    more addresses kept failing than the map can hold, each record would be dropped
-    before it counted a second failure. While the map is full, ``Failures`` still
-    records a few addresses of each service.
+    A full map accepts no new address, and does not drop its oldest record to make room.
+    Otherwise, if more addresses kept failing than the map can hold, each record would
+    be dropped before it counted a second failure. While the map is full, ``Failures``
+    still records a few addresses of each service.
     """
 
     def __init__(self, max_of_term: int) -> None:
@@ -182,7 +183,7 @@ class Crashes(_Stored, frozen=True, gc=False):
 
 
 class Relapses(_Stored, frozen=True, gc=False):
-    """A series of past outages caused by failures, each soon after the last."""
+    """A series of outages caused by failures, in quick succession."""
 
     count: int
     # When the first outage of the series began.
@@ -343,9 +344,10 @@ class Setbacks(Store):
         return {one.address for one in records if one and one.count >= CRASHES}
 
     def _up_ms(self, failed: Instance, *, is_lost: bool) -> int | None:
-        """Return the time since which an instance had been healthy before it failed.
+        """Return when a failed instance had become healthy.
 
-        Returns None if it was not healthy before, as when it is just slow to start.
+        Returns None if it was not healthy before the failure, as when it is just slow
+        to start.
         """
         r = failed.registration
         if is_lost or failed.status is Status.HEALTHY:
@@ -414,9 +416,9 @@ class Setbacks(Store):
         self, service: StoredService, line: Transition, failed: Instance | None,
         failed_ms: int,
     ) -> tuple[int, int]:  # fmt: skip
-        """Return a time, and the number of instances that replace ``failed``.
+        """Return a cutoff time, and the number of instances that replace ``failed``.
 
-        An instance counts as a replacement only if it started after that time.
+        An instance counts as a replacement only if it started after the cutoff time.
         """
         if failed is None:
             return failed_ms, 0
@@ -519,7 +521,7 @@ def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
 
 
 def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
-    """Return the time after which an instance must start to replace ``lost``."""
+    """Return a time: only instances that start later can replace ``lost``."""
     if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
         # When the instance failed, its sync registered the copy again. That overwrote
         # the copy's start time.

@@ -75,7 +75,8 @@ class Policies(Store):
     def note_applied(self, _position: int, command: NoteApplied) -> Outcome:
         """Record the default route of a file that `registry apply` has accepted.
 
-        At the limit, the oldest route of a service without a policy is dropped.
+        If too many routes are recorded, the oldest one whose service has no policy is
+        dropped.
         """
         record = self.get(command.name)
         if command.expected not in (-1, record.position if record else 0):
@@ -83,8 +84,8 @@ class Policies(Store):
         self._drop_applied(command.name)
         self._add_applied(command.name, command.route)
         if len(self.applied) > self._max_applied:
-            # At least one of these services has no policy, because the number of
-            # policies has the same limit.
+            # At least one service in ``applied`` has no policy, because the number of
+            # policies has the same limit as ``applied``.
             self._drop_applied(next(n for n in self.applied if n not in self.entries))
         return Outcome(Code.OK)
 

@@ -199,8 +199,8 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
         return True
     if part is OptIn.SPILL_FACTOR:
         return policy.balancing.spill_factor != DEFAULT.balancing.spill_factor
-    # Ignore ``budget_pct``. Changing it only limits how often callers retry, and does
-    # not replace their own retry settings.
+    # Ignore ``budget_pct``. A different budget only limits how often callers retry, and
+    # does not replace the callers' own retry settings.
     return replace(policy.retry, budget_pct=DEFAULT.retry.budget_pct) != DEFAULT.retry
 
 
@@ -224,7 +224,10 @@ def newer_fields(policy: Policy) -> dict[str, int]:
 
 
 def for_callers(policy: Policy) -> Policy | None:
-    """Return the policy without replica-only fields; None if the rest is default."""
+    """Return the policy without the fields that only replicas use.
+
+    Returns None if the remaining fields all have their default values.
+    """
     if policy.may_wait_ms:
         policy = replace(policy, may_wait_ms=0)
     return None if policy == DEFAULT else policy
@@ -233,7 +236,7 @@ def for_callers(policy: Policy) -> Policy | None:
 def for_picks(policy: Policy) -> Policy | None:
     """Like ``for_callers``, but without the breaker, timeout and ``explicit``.
 
-    Events carry those fields separately from the policy.
+    The events that callers get carry those fields separately from the policy.
     """
     return for_callers(
         replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())

@@ -44,10 +44,10 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # True if the shares of the other versions were set by hand. They then keep their
     # proportions to each other when the canary's share changes.
     keeps_proportions: bool = False
-    # After a promotion: the versions that received calls before it. "" stands for the
-    # share of the split that names no version.
+    # Set after a promotion: the versions that received calls before the promotion. ""
+    # stands for the share of the split that names no version.
     former: tuple[str, ...] = ()
-    # While the release runs: how many listed instances the service had for its calls
+    # Set while the release runs: how many instances of the old versions were listed
     # when the release began.
     old_instances: int = 0
     # Schema 13: the rolled-back versions whose instances lookups no longer return; see
@@ -67,7 +67,8 @@ class PolicyChange(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # instances.
     is_automatic: bool = False
     release: Release | None = None
-    # For an undo: the position of the change whose policy it has brought back.
+    # For an undo: the log position of the earlier change whose policy the undo has
+    # restored.
     restores: int | None = None
 
 
@@ -121,11 +122,11 @@ class PolicyHistory:
         self.removed: OrderedDict[ServiceName, int] = OrderedDict()
 
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
-        """Add the newest change.
+        """Add the newest change to a service's history.
 
-        A change that names no release inherits the previous change's release, if it
-        leaves the default route unchanged. ``first`` is the state that the change
-        replaces. It is used only if the service has no history yet.
+        If the change names no release and leaves the default route unchanged, it
+        inherits the previous change's release. ``first`` is the state before the
+        change, and is used only if the service has no history yet.
         """
         kept = self.entries.get(name, (first,))
         last, route = kept[-1], default_route(change.policy)
@@ -148,7 +149,7 @@ class PolicyHistory:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """Drop the earlier changes of the service that changed least recently."""
+        """Drop the past changes of the service with the oldest last change."""
         self._drop_past(next(iter(self.past_bytes)))
 
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
@@ -170,7 +171,7 @@ class PolicyHistory:
         return next(iter(self.removed.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
-        """End up to ``count`` histories whose policy was removed before a position."""
+        """Drop up to ``count`` histories of policies removed before ``position``."""
         while count and 0 < self.oldest() < position:
             self._drop_past(next(iter(self.removed)))
             count -= 1

@@ -8,10 +8,10 @@ Only ``Release.unlisted`` is stored. Everything here is rebuilt from it after a 
 2. An instance has *roles*, which are the ways in which calls reach it: its service,
    each of its tags, and each route that leads to it. A role still needs a rolled-back
    version if no other version has a healthy, non-ejected instance in that role.
-3. If the service or its default route needs a rolled-back version, it *spares* (keeps
-   listed) all its instances, because a single instance might not bear the load. A tag
-   or any other route spares only one instance. Otherwise the tag ``canary``, or a route
-   for testers, would keep the whole version listed.
+3. If the service or its default route needs a rolled-back version, that role *spares*
+   (keeps listed) all its instances, because a single instance might not bear the load.
+   A tag or any other route spares only one instance. Otherwise the tag ``canary``, or a
+   route for testers, would keep the whole version listed.
 4. A service's elected leader is always spared.
 5. Which instances are spared is decided only after a command, because instances may be
    half-updated while a handler runs. ``State.relist`` then updates the instances.
@@ -63,8 +63,8 @@ class Unlisting:
         }
         if route := default_route(policy):
             # Leave out the split's last share. It names no version, so it would match
-            # the rolled-back versions too. But their calls are decided by their own
-            # shares, which come earlier in the split.
+            # the rolled-back versions too. But those versions have their own shares
+            # earlier in the split, and those shares decide whether they get calls.
             self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
@@ -118,7 +118,10 @@ class Unlisting:
         return is_rolled_back and is_not_elected
 
     def sparing_roles(self) -> list[str]:
-        """Return the service, tags or routes that keep rolled-back instances listed."""
+        """Return the roles that keep rolled-back instances listed.
+
+        A role is the service itself, a tag or a route.
+        """
         return [role for role in self._members if self._spared.get(role, True)]
 
     def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:

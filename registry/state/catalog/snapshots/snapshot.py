@@ -152,8 +152,8 @@ def _schema_beside_items(state: State) -> int:
 
 
 def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:
-    # The schema is computed here, not in ``write``, because it looks at every
-    # registration. That would block the event loop for too long.
+    # The schema is computed here, because that requires looking at every registration.
+    # In ``write``, it would block the event loop for too long.
     needed = {section.schema for section, items in copies if items}
     for section, items in copies:
         needed.update(map(section.schema_of, items) if section.schema_of else ())
@@ -183,7 +183,10 @@ def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
 
 
 def without_tokens(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a snapshot's chunks without the tokens, and note that they are missing."""
+    """Yield a snapshot's chunks without the tokens.
+
+    The resulting snapshot records that its tokens are missing.
+    """
     rest = iter(chunks)
     first = next(rest)
     header = msgspec.msgpack.decode(first, type=CountingHeader)

@@ -80,12 +80,13 @@ class Reservations(Store):
     ) -> Iterator[tuple[str, ServiceName]]:
         """Yield the reservations to evict for a client's ``count`` new names, in order.
 
-        They are taken from the client with the most reservations. If that client would
-        end up with fewer than ``client``, they are taken from ``client`` itself.
+        The reservations are taken from the client that has the most. If that would
+        leave it with fewer than ``client`` has, they are taken from ``client`` itself.
 
         Names without copies come first. Names with copies follow, but only if they
-        belong to another client. Within each group, syncs that no longer have a record
-        come first, and then those with the most names.
+        belong to another client. Within each of these two groups, the names of syncs
+        that no longer have a record come first, and then those of the syncs with the
+        most names.
         """
         totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
         most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
