@@ -1,4 +1,4 @@
-"""Group commit: the commands that arrive while one entry is in flight make up the next.
+"""Group commit: commands that arrive while a batch is in flight form the next batch.
 
 One batch is in flight at a time. It has a number, and it is proposed again, whole,
 until its outcome is known or no caller waits for it any more. The ledger (see `ledger`)
@@ -53,8 +53,9 @@ PAUSE_SHARE = 0.25
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
-# The most attempts to propose one batch whose answers we await at the same time. At the
-# limit, we stop waiting for the oldest attempt.
+# The batcher may propose a batch again before its earlier attempts are answered. It
+# awaits the answers of at most this many attempts. At the limit, it stops waiting for
+# the oldest attempt.
 MAX_UNANSWERED = 8
 
 
@@ -129,7 +130,8 @@ class Waiter(msgspec.Struct):
 class CommandQueue:
     """Commands and barriers that are in no batch yet.
 
-    Invariant: its length and ``size_bytes`` are the sums over its waiters.
+    Invariant: the queue's length and ``size_bytes`` are the totals of its waiters'
+    ``count`` and ``size_bytes``.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -159,7 +161,10 @@ class CommandQueue:
         self.size_bytes += sum(waiter.size_bytes for waiter in waiters)
 
     def take(self) -> tuple[list[Waiter], list[bytes]]:
-        """Remove the waiters that fit into one entry; return them and the commands."""
+        """Dequeue the waiters that fit into one entry.
+
+        Returns those waiters, and the commands to propose for them.
+        """
         waiters, limits = self._waiters, self._limits
         taken: list[Waiter] = []
         commands: list[bytes] = []
@@ -174,7 +179,7 @@ class CommandQueue:
             waiters.popleft()
             self._forget(waiter)
             if waiter.future.done():
-                continue  # Its caller was cancelled before it was proposed.
+                continue  # The caller was cancelled before its commands were proposed.
             wanted = waiter.take()
             if waiter.commands and not wanted:
                 waiter.resolve(0, [])
@@ -205,7 +210,7 @@ class CommandQueue:
 
 
 class BatchInFlight:
-    """One numbered batch from its first attempt to its end."""
+    """One numbered batch, from the first attempt to propose it until it ends."""
 
     __slots__ = ("attempt", "maybe_logged", "open", "payload", "waiters")
 
@@ -320,7 +325,10 @@ class Batcher:
         return self._enqueue(commands, deadline_s, withdrawn)
 
     def barrier(self, deadline_s: float) -> asyncio.Future[Applied[bytes]]:
-        """Return a future that is done once an entry proposed after now is applied."""
+        """Queue a barrier: a wait for a new log entry, without any command.
+
+        The returned future is done once that entry is applied.
+        """
         return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:

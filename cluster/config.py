@@ -82,8 +82,9 @@ class Limits:
     # A snapshot is made when this much log was written since the last snapshot, or
     # earlier if that log is SNAPSHOT_RATIO times the size of the last snapshot.
     snapshot_log_max_bytes: int = 64 * MIB
-    # How much of the log that a snapshot covers is kept, so that a follower that is a
-    # little behind needs no snapshot. Both limits apply.
+    # The limits on old entries that are kept although a snapshot covers them. With
+    # these entries, a follower that is a little behind needs no snapshot. Both limits
+    # apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
     # A leader keeps more log for a follower that needs it: CATCH_UP_RATIO times the
@@ -120,9 +121,10 @@ class ClusterConfig:
     # each handshake, since the address in the peers' settings may be outdated.
     address: str = ""
     # ``may_be_large(command, agreed_schema)`` says whether a command may exceed
-    # ``Limits.command_bytes``. It must return False for a schema that still allows
-    # members of an older version with a lower limit on message sizes. Such a member
-    # would close the connection when it receives the large command.
+    # ``Limits.command_bytes``. Older versions have a lower limit on message sizes. So
+    # the function must return False while the agreed schema still allows a member to
+    # run such a version. Such a member would close the connection when it receives the
+    # large command.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once the members have agreed on this schema, the cluster may have more than five
     # members (FORMER_MAX_MEMBERS), which older versions do not support.

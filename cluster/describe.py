@@ -235,7 +235,7 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:
-    """True if no election was held yet, and no majority shares our cluster id."""
+    """True if no election was held yet, and only a minority has our cluster id."""
     peers, cluster_id = node.peers, node.identity.cluster_id
     hellos = [peers[name].hello for name in peers.members]
     others = sum(h is not None and h.cluster_id == cluster_id for h in hellos)
@@ -248,8 +248,9 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
     # That member may have been added again, and the other side may not know it yet.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
-    # A conflict of logs counts as our problem only if we must wait for an operator.
-    # Otherwise the peer with the conflicting log reports it.
+    # Report conflicting logs as our own problem only if this replica must wait for an
+    # operator to resolve the conflict. Otherwise the peer with the conflicting log
+    # reports the problem.
     if _stands_aside(node):
         codes.add(OTHER_HISTORY)
     if node.rollback.is_behind:

@@ -7,7 +7,8 @@ REGULAR = b"\x00"
 # starts with one.
 NO_OP = b"\x01"
 
-# A list of members follows (see `members`); PySyncObj has no such kind.
+# The rest of the entry is a member list (see `members`). PySyncObj has no such kind of
+# entry.
 MEMBERS = b"\x04"
 
 # (command, index, term).

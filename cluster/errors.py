@@ -69,7 +69,7 @@ class NoSuchMember(ChangeRefused):
 
 
 class AskAnother(ChangeRefused):
-    """This replica cannot see the outcome; another member can."""
+    """This replica could not see the outcome of the change; ask another member."""
 
 
 class OutcomeUnknown(ClusterError):

@@ -107,13 +107,15 @@ class Ledger:
     def __init__(self, machine: StateMachine, schema: int = 1) -> None:
         self.index = 1
         self.crc = 0
-        # The agreed schema, which all members understand. Newer commands must wait.
+        # The agreed schema, which all members understand. Commands of a newer schema
+        # may not be written yet.
         self.min_schema = 1
         # The newest schema that this replica understands.
         self.schema = schema
         # Counts the duplicate batches that were skipped, for the metrics.
         self.duplicates = 0
-        # Commands for which the handler raised, for the metrics.
+        # Counts the commands at which the state machine raised an exception, for the
+        # metrics.
         self.refusals = 0
         self.checks: OrderedDict[int, int] = OrderedDict()
         self._machine = machine
@@ -209,7 +211,7 @@ class Ledger:
     # -- snapshots
 
     def snapshot(self, edit: ChunkEdit = iter) -> Iterable[bytes]:
-        """Return the whole state as chunks: first the ledger's, then the machine's."""
+        """Return the state as chunks: the ledger's first, then the state machine's."""
         sessions = [
             (
                 replica,

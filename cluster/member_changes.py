@@ -161,7 +161,7 @@ class MemberChanges:
             if wanted is None:
                 return lists.committed
             if failed is not None and loop.time() >= deadline_s:
-                raise failed  # The caller no longer waits.
+                raise failed  # The caller's deadline has passed.
             denial = await self._ask(wanted)
             if denial is None:
                 failed = OutcomeUnknown("the change may still take effect: ask again")

@@ -17,8 +17,9 @@ import msgspec
 
 # The largest cluster that is allowed. More members would only slow down each write.
 MAX_MEMBERS = 7
-# Older versions refuse to start in a larger cluster. So this lower limit applies as
-# long as a replica may still be downgraded: see ``ClusterConfig.max_members_schema``.
+# Older versions refuse to start in a cluster with more members than this. So this limit
+# applies instead of MAX_MEMBERS as long as a replica may still be downgraded: see
+# ``ClusterConfig.max_members_schema``.
 FORMER_MAX_MEMBERS = 5
 # The identity that all read replicas share. On its connections to members, a read
 # replica appends ``/`` and its own name to this id.
@@ -71,7 +72,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))
 
     def with_other_voters(self) -> list[Self]:
-        """Return each possible next list whose voters differ from this list's."""
+        """Return every member list that results from one promotion or voter removal."""
         promoted = [self.promote(one) for one in self.joining]
         return promoted + [self.remove(one) for one in self.voters]
 

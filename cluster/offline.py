@@ -1,4 +1,4 @@
-"""Reads the state of a stopped replica, and begins a new cluster with a state.
+"""Reads a stopped replica's state or a backup, and begins a new cluster from it.
 
     directory --read--> ledger and machine --begin--> directory of a new cluster
     saved file --load----^
@@ -39,9 +39,10 @@ from cluster.storage.wal import Wal
 # A restored log starts at an index derived from the wall clock, at this rate. No real
 # log grows so fast, so that index is higher than every index used before.
 INDEXES_PER_MS = 10
-# If the clock is so far behind that it gives no index beyond the restored state's, the
-# log skips ahead by this many indexes instead. We assume that the former cluster has
-# appended fewer entries than this since the state was saved.
+# The clock may be so far behind that the index derived from it is not higher than the
+# restored state's index. The log then skips ahead by this many indexes instead. We
+# assume that the former cluster has appended fewer entries than this since the state
+# was saved.
 LEAP = 1_000_000_000
 # The first index of a restored log is always above this, even if the clock says 1970.
 RESTORED_BEYOND = 10**12
@@ -49,7 +50,7 @@ RESTORED_BEYOND = 10**12
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The identity in a directory, and the last entry of its log."""
+    """The replica identity stored in a data directory, and the end of its log."""
 
     identity: Identity
     index: int
@@ -150,7 +151,7 @@ def restoring(files: Files) -> Iterator[None]:
 
 
 def begin(files: Files, ledger: Ledger, *, bits: int) -> SnapshotMeta:
-    """Make this the directory of a new cluster that begins with the ledger's state.
+    """Set up ``files`` for a new cluster that begins with the ledger's state.
 
     The caller must first move the ledger (``begin_anew``) and its state machine to the
     new first index. ``bits`` is a random 64-bit number.

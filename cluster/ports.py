@@ -17,7 +17,10 @@ class AppendFile(Protocol):
     """A file open for appending. Used by one worker thread at a time."""
 
     def write(self, data: bytes) -> None:
-        """Append all of ``data``, or raise OSError (the tail is then unknown)."""
+        """Append all of ``data``, or raise OSError.
+
+        After an error, the content at the end of the file is unknown.
+        """
 
     def prepare(self, ahead_bytes: int) -> None:
         """Preallocate space: write zeros after the end of the file, and sync them.
@@ -78,7 +81,7 @@ class Files(Protocol):
         """Remove the file."""
 
     def sync_directory(self) -> None:
-        """Return once names made, renamed and removed so far survive a power cut."""
+        """Return once all file creations, renames and removals so far are durable."""
 
     def free_bytes(self) -> int:
         """Bytes that this user may still write on the file system."""

@@ -59,8 +59,8 @@ from cluster.waiters import IndexWaiters
 
 HAND_OVER_S = 2.0
 DRAIN_S = 4.0
-# Timeout for closing links and workers. Together with HAND_OVER_S and DRAIN_S, a stop
-# takes at most 9 s on a sound disk.
+# Timeout for closing links and workers. A stop also waits up to HAND_OVER_S and
+# DRAIN_S, so it takes at most 9 s on a working disk.
 CLOSE_S = 3.0
 # On a slow disk, the timeout for closing is extended by the duration of this many
 # syncs, so that the last writes can finish.
@@ -156,7 +156,7 @@ class Replica:
     # -- NodeEvents
 
     def leader_changed(self) -> None:
-        """Propose the present batch again: the former leader may have lost it."""
+        """Propose the batch in flight again: the former leader may have lost it."""
         if self._batcher is not None:
             self._batcher.leader_changed()
 
@@ -211,7 +211,8 @@ class Replica:
     def _is_last_one(self, node: RaftNode) -> bool:
         """True if this replica is stopping, and no majority or leader is left.
 
-        Its callers would otherwise wait for a leader until the process is killed.
+        The waiting callers must then be refused. Otherwise they would wait for a leader
+        until the process is killed.
         """
         if not self._stopping:
             return False
@@ -324,10 +325,11 @@ class Replica:
         return index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
-        """Wait for all acknowledged writes by ReadIndex, and return the index reached.
+        """Wait until all acknowledged writes are applied here; return that index.
 
-        Unlike ``read_barrier``, this never writes to the log: it returns None if
-        ReadIndex is not possible, or does not finish by the deadline.
+        This uses Raft's ReadIndex. Unlike ``read_barrier``, it never writes to the log:
+        it returns None if ReadIndex is not possible, or does not finish by the
+        deadline.
         """
         if (asking := self._running().read_index.begin()) is not None:
             with suppress(TimeoutError):
@@ -421,9 +423,10 @@ class Replica:
         return await self._waiters.wait(index, deadline_s)
 
     async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
-        """Like ``wait_applied``, but the entry is also on this replica's disk.
+        """Like ``wait_applied``, but also wait until the entry is on our own disk.
 
-        A follower applies what a majority has stored, even if its own disk is slower.
+        That can take longer: a follower applies an entry once a majority has stored it,
+        even if the follower's own disk has not stored it yet.
         """
         if not await self.wait_applied(index, deadline_s=deadline_s):
             return False
@@ -436,8 +439,8 @@ class Replica:
     def may_apply(self, part: bytes) -> bool:
         """True if a log entry that is not applied yet may contain the bytes ``part``.
 
-        Always True while this replica is joining: its lost disk may have held more
-        entries than its log has now.
+        Always True while this replica is joining: it may have lost a disk that held
+        more entries than its log has now.
         """
         if self._node is None or not self._node.eligibility.may_vote():
             return True
@@ -452,8 +455,9 @@ class Replica:
         """Return the present state as the content of a file, piece by piece.
 
         `offline` reads such files. They contain the wall time ``at_ms``. The state is
-        copied now, by shallow copies. The bulk worker then encodes it as fast as the
-        receiver takes it, so the file is never in memory as a whole, nor on our disk.
+        copied now, by shallow copies. The bulk worker thread then encodes the copy only
+        as fast as the caller reads the pieces, so the file is never in memory as a
+        whole, nor on our disk.
 
         Raises NoLeader before the disk was read. The iterator raises RuntimeError if
         the replica stops.
@@ -609,7 +613,7 @@ def readers_of(view: ClusterView) -> set[str]:
 def saved(
     view: ClusterView, term: int, chunks: Iterable[bytes], at_ms: int, worker: Worker
 ) -> AsyncIterator[bytes]:
-    """Return the pieces of a backup file, with the ledger's ``chunks``."""
+    """Return a backup file in pieces; ``chunks`` is the ledger's snapshot."""
     meta = SavedMeta(
         index=view.applied_index,
         term=term,

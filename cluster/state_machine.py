@@ -47,10 +47,10 @@ class StateMachine(Protocol):
         """
 
     def applied(self, index: int) -> None:
-        """Make the changes of the entry at ``index``, now fully applied, visible."""
+        """Make the changes of the entry at ``index`` visible; it is fully applied."""
 
     def agreed(self, schema: int) -> None:
-        """All members understand ``schema`` from the next command on.
+        """Note that the agreed schema is ``schema``, starting with the next command.
 
         Called at the same log position on every replica, and after each ``restore``. So
         a new rule can take effect on all replicas at the same position.

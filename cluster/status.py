@@ -99,8 +99,8 @@ class Trouble(NamedTuple):
     """Why a connection to a peer fails. Programs must use ``codes``, not the text."""
 
     text: str
-    # Has at least one code. A failed handshake adds its
-    # `cluster.transport.reasons.Reason`.
+    # Contains at least one code. After a failed handshake, it also contains that
+    # handshake's `cluster.transport.reasons.Reason`.
     codes: tuple[str, ...] = (TroubleCode.OUT_OF_REACH,)
     # The part of ``text`` that says why a certificate is refused.
     certificate_problem: str = ""
@@ -112,8 +112,8 @@ class Condition:
 
     # The replica's software version; empty while unknown.
     version: str = ""
-    # The 99th percentile of its log's sync times in the last minutes; None if there
-    # were no syncs.
+    # The 99th percentile of the replica's log sync times in the last few minutes; None
+    # if there were no syncs.
     sync_p99_s: float | None = None
     # Codes of the replica's current problems.
     degraded: tuple[str, ...] = ()
@@ -158,8 +158,8 @@ class MemberView:
     # started. While this is False, we know nothing about the member's log, which may
     # hold acknowledged writes that no other replica has.
     greeted: bool = True
-    # The member's health report of the last seconds; None for this replica itself, and
-    # while unknown.
+    # The health report that the member sent in the last few seconds. None for this
+    # replica itself, and if there is no such report.
     condition: Condition | None = None
     # Only for a read replica: the member that sends it the log entries (its feeder);
     # empty while it has no feeder.
@@ -209,7 +209,7 @@ class ClusterView:
     recovered: bool = True
     # The agreed schema: the newest one whose commands may be written. See `upgrade`.
     written_schema: int = 1
-    # True if entries that are not applied here yet may raise ``written_schema``.
+    # True if log entries that are not applied here yet may increase ``written_schema``.
     may_schema_rise: bool = False
     # How far this replica's state may be behind the leader's; 0.0 while the lag is
     # within ``Timing.near_s``, or unknown.

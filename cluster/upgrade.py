@@ -45,7 +45,7 @@ class SchemaAgreement:
         self._final = 0
 
     def raise_to(self, peers: Peers, *, leads: bool) -> int:
-        """Return the schema that the next batch should agree on; 0 for no change."""
+        """Return the schema that the next batch should put in force, or 0 for none."""
         written = self._ledger.min_schema
         if written >= self._schema:
             return 0

@@ -96,12 +96,14 @@ class Compaction:
         self._room = room
         self._identity = identity
         self._installed = installed
-        # How many bytes of log had been written at the newest snapshot.
+        # The total bytes of log that had been written when the newest snapshot was
+        # made.
         self._log_bytes = 0
         self._needed = needed
-        # Pairs of (a snapshot's index, bytes of log written until then), for the
-        # snapshots within the log that we still keep. They let us estimate the size of
-        # the log without reading its entries, of which there may be a million.
+        # Pairs of (a snapshot's index, bytes of log written until then). There is a
+        # pair for each snapshot whose index is within the log that we still keep. The
+        # pairs let us estimate the size of the log without reading its entries, of
+        # which there may be a million.
         self._marks = [(0, 0)]
         # True while extra log is kept for a follower that is catching up.
         self._is_keeping = False
@@ -127,7 +129,7 @@ class Compaction:
             self.make()
 
     def make(self) -> None:
-        """Begin a snapshot, unless one is in progress or the newest is up to date."""
+        """Begin a snapshot, unless one is in progress or the last one is up to date."""
         index = self._ledger.index
         term = self._journal.term_at(index)
         newest = 0 if self.newest is None else self.newest.index
@@ -181,7 +183,7 @@ class Compaction:
     # -- shortening the log
 
     def release(self) -> None:
-        """Drop log that was kept for followers, if it is no longer needed."""
+        """Drop old log entries that were kept for followers, once none needs them."""
         if self._is_keeping and self.newest is not None:
             self._shorten_log(self.newest)
 

@@ -40,7 +40,8 @@ class RaftCore(LibraryCore):
 
     1. ``applied_index <= commit_index``, except while a snapshot is being installed.
     2. A leader neither applies an entry nor announces it as committed until the entry
-       is on the leader's own disk. The library's ``commit_index`` may be further.
+       is on the leader's own disk. The library's ``commit_index`` may be higher than
+       the last such entry.
     3. Each entry is applied once, because ``applied_index`` advances before the
        callbacks of the entry's proposal run.
     """
@@ -83,8 +84,8 @@ class RaftCore(LibraryCore):
         # proposing it. That proves that our state was up to date (see `nearness`).
         self.has_applied_own = False
         self._quiet_until_s = 0.0
-        # The commit index and the index of the newest entry that were last sent to the
-        # followers.
+        # What we last sent to the followers: the commit index, and the index of the
+        # newest entry.
         self._sent_commit = 0
         self._sent_index = 0
         # Whether the library may start an election in this tick. `Election` sets this
@@ -299,7 +300,8 @@ class RaftCore(LibraryCore):
 
         The followers may still receive this leader's heartbeats, so they would not
         notice that writes are stalled. When they see an entry that stays uncommitted,
-        they stop their lease clocks. This works with followers of every release.
+        they stop the clocks by which leases expire. This works with followers of every
+        release.
         """
         if self.last_index == self.committed_index:
             self._journal.add(NO_OP, self.last_index + 1, self.term)
@@ -327,11 +329,11 @@ class RaftCore(LibraryCore):
         self._on_state_changed(old, new)
 
     def _forget_unsynced_commits(self) -> None:
-        """Take back commits that counted our copy before it was on our disk.
+        """Lower the commit index so that it covers no entry missing from our disk.
 
         A leader that is the only voter commits entries that it has only in memory (see
-        ``committed_index``). Once there are other voters, that leader can lose the lead
-        before those entries are on its disk.
+        ``committed_index``). Once there are other voters, that leader can lose the
+        leadership before those entries are on its disk.
         """
         synced = min(self.commit_index, self._journal.durable_index)
         self.commit_index = max(synced, self.applied_index)

@@ -63,7 +63,7 @@ class DiskRoom:
         The reason is a code of the module `exhaustion`, such as DISK_FULL.
         """
         self.free_bytes: int | None = None
-        # None while unknown, and if the file system does not limit inodes.
+        # None if the number is unknown, or if the file system does not limit inodes.
         self.free_inodes: int | None = None
         # True while a snapshot is being written. It may use the reserved disk space.
         self.is_making_snapshot = False
@@ -151,7 +151,7 @@ class DiskRoom:
             self._report("could not check the free disk space", {"error": str(error)})
 
     def _hold_back(self) -> None:
-        """Reserve disk space, or release it if a full disk blocks the log."""
+        """Allocate the reserve file, or delete it if a full disk blocks log writes."""
         if self._closed or self.is_making_snapshot:
             return
         lacks = self._log_lacks()

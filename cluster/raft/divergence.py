@@ -20,7 +20,7 @@ class Divergence:
         self.compared = 0
 
     def newest(self) -> tuple[int, int]:
-        """Return our newest (index, CRC), or (0, 0) before the first."""
+        """Return our newest (index, CRC), or (0, 0) if we have no CRC yet."""
         checks = self._ledger.checks
         return next(reversed(checks.items())) if checks else (0, 0)
 

@@ -141,8 +141,8 @@ class Election:
     def _goes_before(self, peer: str) -> bool:
         """True if we should campaign before ``peer``, whose log is as new as ours.
 
-        That is the case if we have just asked for pre-votes too, or have won them, and
-        our id is the smaller one.
+        That requires two things. First, we have just asked for pre-votes too, or have
+        already won them. Second, our node id is smaller than the peer's.
         """
         # Our pre-vote request may have waited for a disk sync before it was sent.
         asked_ago_s = library.now_s() - self._asked_s - self._sync_s()
@@ -205,7 +205,7 @@ class Election:
         A leader ignores the report unless it is the answer to one of its appends.
         """
         if not self._core.is_leader or message.to_append:
-            self.learn_term(message.term)  # A newer term also makes a leader step down.
+            self.learn_term(message.term)  # This also makes a leader step down.
 
     def learn_term(self, term: int) -> None:
         """Step down and adopt ``term`` if it is newer, so older leaders are ignored."""

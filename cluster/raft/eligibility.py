@@ -26,8 +26,9 @@ from cluster.raft.log_writer import LogWriter
 DISK_HANGS_S = 30.0
 # A write that begins a new segment of the log takes this many syncs.
 SYNCS_PER_WRITE = 4
-# A leader that is asked to remove itself from the cluster, or has a slow disk, tries
-# for this long to transfer its leadership, and avoids campaigning.
+# A leader gives up its leadership if it is asked to remove itself from the cluster, or
+# has a slow disk. For this long it then tries to transfer the leadership, and avoids
+# campaigning.
 LEAVE_S = 3.0
 
 
@@ -66,7 +67,7 @@ class Eligibility:
         self._unheard_since_s: float | None = None
 
     def may_vote(self) -> bool:
-        """True if this replica may vote; a joining one may not (see `founding`)."""
+        """True if this replica may vote. It may not while joining (see `founding`)."""
         return self._identity().standing is Standing.MEMBER
 
     def may_campaign(self) -> bool:

@@ -98,7 +98,7 @@ class Founding:
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
-        """Send FoundQuery to all peers, if it is our job and the next query is due."""
+        """Send FoundQuery to all peers, if a query is due and we are the one to ask."""
         if now_s < self._next_round_s or not self._is_mine_to_ask(self._current()):
             return
         me = self._current()
@@ -150,10 +150,10 @@ class Founding:
         self._adopt(self._becoming)
 
     def on_query(self, peer: str, message: FoundQuery) -> None:
-        """Answer with our cluster and term, unless we know of an unlisted member.
+        """Answer with our cluster and term, unless our settings omit a member.
 
-        A member that our settings omit means that the settings may be outdated, so this
-        replica must not help to found a cluster (rule 5).
+        If we know of such a member, our settings may be outdated, so this replica must
+        not help to found a cluster (rule 5).
         """
         if self._unlisted_members and self._becoming is None:
             return

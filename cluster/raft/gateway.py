@@ -306,7 +306,9 @@ class Gateway:
         if standing is Standing.EMPTY and kind not in _BEFORE_A_CLUSTER:
             return
         if standing is Standing.JOINING and kind in _OF_VOTERS:
-            return  # We may have voted before our disk was lost: see `founding`.
+            # Ignore vote requests: we may have voted before our disk was lost (see
+            # `founding`).
+            return
         if node.rollback.is_deaf and kind not in _STATUS_MESSAGES + _QUESTIONS:
             return
         if isinstance(message, _OF_VOTERS):
@@ -350,7 +352,7 @@ class Gateway:
         return any(self._is_other_committed(index, term) for index, term in theirs)
 
     def _is_other_committed(self, index: int, term: int) -> bool:
-        """True if an entry of another term is committed at ``index``."""
+        """True if our committed entry at ``index`` has a term other than ``term``."""
         journal = self._node.journal
         if index > self._node.core.commit_index:
             return False

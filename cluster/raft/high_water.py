@@ -36,7 +36,7 @@ class HighWater(NamedTuple):
 
     @property
     def end(self) -> tuple[int, int]:
-        """The last entry as (term, index), which compares as Raft compares logs."""
+        """The (term, index) of the last entry. A newer log has a greater tuple."""
         return self.last_term, self.last_index
 
     def is_beyond(self, other: HighWater) -> bool:
@@ -72,7 +72,7 @@ def read(files: Files, cluster_id: str) -> Remembered | None:
         return None
     try:
         found = _decoder.decode(content)
-    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote it.
+    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote the file.
         return None
     is_ours = found.format == FORMAT and found.cluster_id == cluster_id
     return found if is_ours else None

@@ -71,7 +71,7 @@ class History:
 
     @property
     def runs(self) -> tuple[Run, ...]:
-        """The log's ranges of entries of one term, including uncommitted ones."""
+        """The log as runs (ranges of entries of one term), committed or not."""
         return tuple(self._runs)
 
     def until(self, index: int) -> tuple[Run, ...]:
@@ -135,9 +135,9 @@ def _until(runs: Sequence[Run], index: int) -> tuple[Run, ...]:
 
 
 def _since(runs: Sequence[Run], index: int) -> list[tuple[int, int]]:
-    """Return (term, first index) of each run from ``index`` on.
+    """Return (term, first index) of each run, for the log from ``index`` on.
 
-    The first of ``runs`` must begin at or before ``index``.
+    The first run in ``runs`` must begin at or before ``index``.
     """
     covering = [run for run in runs if run.first_index <= index][-1]
     later = [run[:2] for run in runs if run.first_index > index]

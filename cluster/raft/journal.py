@@ -71,8 +71,8 @@ class RaftJournal(Journal):
         self._commit_index = min(commit_index, last) if last else 1
         self._commit_written = self._commit_index
         self._truncations = 0
-        # What was read at the start may be in the page cache only, if the process was
-        # killed. So the log counts as durable only after the first sync.
+        # If the previous process was killed, the log that we have just read may be only
+        # in the page cache. So the log counts as durable only after the first sync.
         self._append(HardState(term, voted_for))
 
     @property
@@ -140,7 +140,7 @@ class RaftJournal(Journal):
         self._pending.append(record)
         self.mark += 1
 
-    # -- our own changes
+    # -- changes that our own code makes, not the library
 
     def compact(self, before_index: int) -> None:
         """Drop the entries before ``before_index``, which a snapshot covers.
@@ -175,7 +175,7 @@ class RaftJournal(Journal):
         self._append(Reset(index, term))
 
     def learn_history(self, meta: SnapshotMeta) -> None:
-        """Extend the history of terms backwards with the runs that a snapshot lists."""
+        """Add a snapshot's older terms to our history of terms (see `history`)."""
         older = [Run(*run) for run in meta.history or ()]
         self.history.extend_back(older, meta.index)
 

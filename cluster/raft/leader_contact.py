@@ -105,7 +105,10 @@ class LeaderContact:
         return self._age_s(max((h for h in heard if h is not None), default=None))
 
     def complete_age_s(self) -> float | None:
-        """Seconds since our log last reached a leader's commit index, or we led.
+        """Return the seconds since our log was last known to be complete.
+
+        The log was complete when it had reached the commit index in a leader's append,
+        or when this replica was the leader.
 
         A leader sends only a few MiB of entries to a replica that does not acknowledge
         them, for example because its disk is full. After that the replica still

@@ -52,8 +52,8 @@ LibraryMessage = dict[str, Any]
 
 # The library's private attributes that ``LibraryCore`` exposes as properties.
 ATTRIBUTES: set[str] = set()
-# The methods ("steps") of ``LibraryCore`` that a subclass may override. Each maps to
-# the private method of the library that the override replaces.
+# The methods ("steps") of ``LibraryCore`` that a subclass may override. Each step's
+# name maps to the name of the library's private method that an override replaces.
 STEPS = {
     "may_start_election": "_SyncObj__connectedToAnyone",
     "apply_committed": "_SyncObj__applyLogEntries",
@@ -192,7 +192,7 @@ class LibraryCore(SyncObj):
         raise NotImplementedError
 
     def set_term(self, term: int, voted_for: str | None) -> None:
-        """Enter ``term`` with a vote, and record both in the journal."""
+        """Set the term and our vote in it, and record both in the journal."""
         self._SyncObj__setCurrentTerm(term, voted_for)
 
     def step_down(self) -> None:
@@ -291,7 +291,7 @@ class _NoPoller:
 def install(
     now: Callable[[], float] = time.monotonic, rng: random.Random | None = None
 ) -> None:
-    """Give the library our clock and random numbers, and stubs for what we replace.
+    """Give the library our clock and random numbers, and stub out its unused parts.
 
     Call this once per process; the simulation calls it for each run. Raises
     StartRefused if the library is not the release that our fixes were written for.
@@ -319,7 +319,7 @@ def random_unit() -> float:
 
 
 def with_journal(journal: Journal, build: Callable[[], None]) -> None:
-    """Run ``build``, which constructs a core, so that it gets ``journal``.
+    """Run ``build``, which constructs a Raft core, and give that core ``journal``.
 
     The library's constructor takes a journal from the global ``createJournal`` only.
     """

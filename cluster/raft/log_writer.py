@@ -48,7 +48,7 @@ class LogWriter:
         self._on_sync = surroundings.on_sync
         self._slow_s = slow_s
         self._is_busy = False
-        # When the sync under way began, and when it was last tried.
+        # When the current sync began, and when its latest attempt began.
         self._began_s = self._tried_s = 0.0
         self._is_waiting = False
         self.syncs = 0

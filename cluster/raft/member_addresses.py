@@ -59,7 +59,7 @@ def read(
         return {}
     try:
         found = msgspec.msgpack.decode(data, type=_Content)
-    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote it.
+    except msgspec.MsgspecError, UnicodeDecodeError:  # A newer version wrote the file.
         return {}
     if found.format != FORMAT or found.cluster_id != cluster_id:
         return {}
@@ -111,7 +111,9 @@ class MemberAddresses:
                 at = reached.get(peer, former.reached)
                 configured = self._configured.get(peer, "")
                 known[peer] = MemberAddress(announced, at, configured)
-        # A failed write is repeated, but retries must not pile up behind a slow disk.
+        # Write only if the addresses have changed, or the last write has failed. In the
+        # second case, wait until no write is pending, so that retries do not pile up
+        # behind a slow disk.
         if known == self._known and (self._writes or not self._is_unsaved):
             return
         self._known = known

@@ -28,8 +28,8 @@ class MemberLists:
         # True if there is only one voter.
         self.is_lone = len(committed.voters) == 1
         self.changed: Callable[[Members], None] = lambda _: None
-        # (log index, list) of each member list in the log that is not known to be
-        # committed.
+        # The member lists in the log that are not known to be committed, each with its
+        # log index.
         self._pending: list[tuple[int, Members]] = []
         for command, index, _ in entries:
             if command[:1] == MEMBERS:
@@ -52,7 +52,7 @@ class MemberLists:
             self._notify()
 
     def cut(self, from_index: int) -> None:
-        """Forget the lists of truncated entries."""
+        """Forget the member lists from ``from_index`` on, as the log was truncated."""
         if self._pending and self._pending[-1][0] >= from_index:
             self._pending = [one for one in self._pending if one[0] < from_index]
             self._notify()

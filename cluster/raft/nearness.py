@@ -31,8 +31,9 @@ from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 # is at most ``Timing.near_s``, it asks once per this many append periods (heartbeat
 # intervals). With a larger or unknown lag, it asks in every period.
 ASK_EVERY_PERIODS = 5
-# The most answers of the leader to queue until this replica has applied their index.
-# When the queue is full, a new answer replaces the newest one.
+# The leader's answers wait in a queue until this replica has applied the index in them.
+# This is the limit of that queue. When the queue is full, a new answer replaces the
+# newest queued answer.
 MAX_ANSWERS = 1_024
 
 
@@ -77,7 +78,10 @@ class Nearness:
         self.is_lagging = False
 
     def lag_s(self) -> float | None:
-        """Return how far the state may be behind; None before the first answer."""
+        """Return the seconds by which our state may be behind the leader's.
+
+        Returns None until the lag has been measured.
+        """
         if self._core.is_leader:
             return 0.0
         answers, applied = self._answers, self._core.applied_index
@@ -86,7 +90,7 @@ class Nearness:
         return None if self._complete_s is None else library.now_s() - self._complete_s
 
     def is_near(self) -> bool:
-        """True if the state has every write committed up to ``Timing.near_s`` ago."""
+        """True if the lag behind the leader is known, and at most ``Timing.near_s``."""
         lag_s = self.lag_s()
         return lag_s is not None and lag_s <= self._timing.near_s
 
@@ -130,10 +134,10 @@ class Nearness:
     def _hears_leader_late(self) -> bool:
         """True if appends have been arriving for a while, and the lag is still large.
 
-        We measure the lag by asking the leader for its index. After a long silence, the
-        measured lag stays large until the leader has answered again, and we have
-        applied up to that index. Reporting that lag at the first append would be a
-        false alarm.
+        We measure the lag by asking the leader for its index. After the leader was
+        silent for long, the measured lag stays large until the leader has answered a
+        new query and we have applied up to the index in its answer. Reporting that lag
+        at the first append after the silence would be a false alarm.
         """
         timing, heard_s = self._timing, self._transport.last_append_s
         if heard_s is None or self._complete_s is None:

@@ -54,11 +54,11 @@ MIN_WAIT_S = 0.001
 # The timer's longest wait: short enough to notice a hanging disk, and to send
 # keep-alives.
 MAX_WAIT_S = 0.05
-# A leader with a slow disk delays its next sync. It first waits for the synced entries
-# to commit (COMMIT_SYNCS), and then for the replicas that it has answered to send their
-# next batches (GATHER_SYNCS). Those batches would otherwise just miss the next sync,
-# and each write would take twice as long. Both waits are fractions of the duration of a
-# sync.
+# A leader with a slow disk delays its next sync. It first waits until the entries of
+# the last sync are committed (COMMIT_SYNCS). The replicas that proposed those entries
+# then get their answers, and the leader waits for their next batches (GATHER_SYNCS).
+# Those batches would otherwise just miss the next sync, and each write would take twice
+# as long. Both waits are fractions of the duration of a sync.
 COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
 # On a slow disk, a sync that only saves the commit index would delay the next real
 # write. So such a sync starts only after the disk has been idle for this many times the
@@ -73,7 +73,7 @@ class NodeEvents(Protocol):
         """The leader or the term has changed."""
 
     def applied(self, index: int, entry: bytes | None) -> None:
-        """The state now reaches ``index``. ``entry`` is None after a snapshot."""
+        """The log is applied up to ``index``. ``entry`` is None after a snapshot."""
 
     def ticked(self) -> None:
         """The node has finished one pass of its work (a turn)."""
@@ -422,7 +422,7 @@ class RaftNode:
             # New entries are normally sent once the log worker has them, but the worker
             # is busy with a slow sync that contains no entries. Send the new entries
             # now. Otherwise the followers would think that the leader is idle, and
-            # would keep their lease clocks running while writes are stalled.
+            # would keep counting down the leases while writes are stalled.
             journal.handed_index = journal.last_index
 
     def _is_gathering(self) -> bool:
@@ -528,7 +528,10 @@ class RaftNode:
         self.addresses.save(me.cluster_id, members)
 
     def _enter_cluster(self, identity: Identity) -> None:
-        # Save the addresses first: a restart that finds the new identity needs them.
+        # Save the members' addresses, and then adopt the new identity.
+        #
+        # The addresses come first, since a restart that finds the new identity needs
+        # them.
         self._entering = identity
         self.save_addresses()
         self.durable_identity.adopt(identity)
@@ -591,7 +594,10 @@ class RaftNode:
 
 
 class Timer:
-    """A timer that can be moved to an earlier time. Calls ``ring`` once per ``set``."""
+    """A timer that can be moved to an earlier time.
+
+    After each call of ``set``, the timer calls the callback ``ring`` once.
+    """
 
     def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
         """``advance`` ignores a new time that is less than ``tick_s`` earlier."""

@@ -1,13 +1,13 @@
 """Holds back outgoing messages until what they promise is on this replica's disk.
 
-1. A vote, a term or an ack is sent only after all records are synced that the journal
-   had when the message was made.
+1. A vote, a term or an ack depends on all records that the journal had when the message
+   was made. It is sent only after those records are synced.
 2. Appends are sent at once, so that the followers' syncs overlap with the leader's own.
 3. If there is only one voter, its appends also wait for the sync. With more voters, a
    majority has synced the leader's term, and syncs each entry before it is committed.
    With one voter, both guarantees depend on the leader's disk alone.
-4. While an ack waits for a slow sync, a copy that acknowledges nothing is sent at once.
-   This copy tells the leader, whatever its release, that this follower is alive.
+4. While an ack waits for a slow sync, an extra ack that confirms no entry is sent at
+   once. It tells a leader of any release that this follower is alive.
 
 The messages of one tick are sent at the end of the tick, so that an append with entries
 can replace an earlier empty append to the same peer.
@@ -79,7 +79,7 @@ class Outbox:
         return True
 
     def send_when_synced(self, peer: str, message: Message) -> bool:
-        """Send once every record that is in the journal now is on disk.
+        """Send ``message`` once the journal's present records are all on disk.
 
         A message that promises nothing about the disk is sent at once.
         """

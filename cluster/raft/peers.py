@@ -60,7 +60,7 @@ class Peers:
         contradicts: Callable[[str, Hello], bool],
         report: Report,
     ) -> None:
-        """``contradicts(peer, hello)`` is true if the two logs conflict."""
+        """``contradicts(peer, hello)``: does the peer's log conflict with ours?"""
         self._peers = {peer: Peer() for peer in ids}
         # Ids of the other members.
         self.members = frozenset(ids)
@@ -118,9 +118,9 @@ class Peers:
             self._refusals[peer] = reason, self._now_s()
 
     def refusal_of(self, peer: str) -> str:
-        """Return why we and ``peer`` recently refused to connect; empty if we did not.
+        """Return why a recent handshake with ``peer`` was refused by either side.
 
-        The peer need not be a member.
+        Returns "" if none was refused. The peer need not be a member.
         """
         reason, at_s = self._refusals.get(peer, ("", 0.0))
         return reason if self._now_s() - at_s < REFUSAL_COUNTS_S else ""
@@ -139,7 +139,7 @@ class Peers:
         return None
 
     def report_refusal(self, event: str, peer: str, reason: str) -> None:
-        """Log a refused handshake, but the same one at most once per REPORT_EVERY_S."""
+        """Log a refused handshake; repeats are logged once per REPORT_EVERY_S."""
         now_s = self._now_s()
         key = (event, peer, reason)
         if len(self._reported) >= MAX_REPORTED:

@@ -43,8 +43,8 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
         if reason == FAIL_REASON.SUCCESS and not node.leader_contact.caught_up:
             # A replica that acknowledges a write must also be ready to serve reads.
             # Applying a recent proposal proves that this replica has caught up, but
-            # applying an old proposal does not. In that case, make the batcher propose
-            # the batch again.
+            # applying an old proposal does not. If the proposal is old, make the
+            # batcher propose the batch again.
             if now_s() > fresh_until_s:
                 reason = FAIL_REASON.UNKNOWN_OUTCOME
             else:

@@ -10,7 +10,7 @@ from cluster.raft.library import LibraryCore, NodeId
 
 
 class Quorum:
-    """The other members of ``node_id``'s cluster.
+    """The members of the cluster other than this replica (``node_id``).
 
     Invariant: a leader has an entry in each of the library's tables for each follower.
     """
@@ -64,12 +64,13 @@ class Quorum:
                 core.answered_s.setdefault(node, now_s)
 
     def majority_index(self) -> int:
-        """Return the last index that a majority has, this leader included."""
+        """Return the highest index stored by a majority that includes this leader."""
         if not self.voters:
             return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
-        # At least k voters have the k-th highest index.
+        # ``matched`` is sorted, so at least ``_needed`` voters have reached the index
+        # at this position from the end.
         return matched[-self._needed]
 
     def heard_s(self) -> float:

@@ -117,7 +117,10 @@ class ReadIndex:
         return is_voter and self._lists.is_settled and self._knows_its_votes()
 
     def _own_index(self) -> int:
-        """Return the commit index if we lead and applied an entry of our term, or 0."""
+        """Return our commit index if it is valid for a read, or else 0.
+
+        It is valid if we are the leader, and have applied an entry of our own term.
+        """
         core = self._core
         may_tell = core.is_leader and core.applied_term == core.term
         return core.committed_index if may_tell else 0

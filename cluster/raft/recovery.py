@@ -255,7 +255,7 @@ def check_peer_list(
 def align(
     found: Recovered, newest: SnapshotMeta | None, identity: Identity
 ) -> RaftJournal:
-    """Return the journal in which log and snapshot agree. Raises DiskCorrupt."""
+    """Build a journal whose log agrees with the snapshot. Raises DiskCorrupt."""
     entries, term, vote = found.entries, found.term, found.voted_for
     if newest is None:
         if entries and entries[0][1] != 1:

@@ -197,7 +197,7 @@ class Rollback:
         return [self._peers.find(str(one)) for one in self._core.quorum.voters]
 
     def _is_newest(self, end: tuple[int, int]) -> bool:
-        """True if all voters' logs are known, and none is newer than ``end``."""
+        """True if we know where each voter's log ends, and none ends after ``end``."""
         return self._journal.reaches.end <= end and all(
             one.is_connected and one.log_end is not None and one.log_end <= end
             for one in self._other_voters()

@@ -24,13 +24,14 @@ FASTER_SHARE = 1 / 3
 # The leader hands over only after this many slow syncs in a row, so that a brief stall
 # of its disk does not cost it the leadership.
 SLOW_IN_A_ROW = 8
-# A replica hands over at most once in this time. The load of being the leader may be
-# what slows its disk, and the leadership would then keep moving.
+# A replica transfers its leadership because of a slow disk at most once in this time.
+# The leader's extra load may be what slows the disk. Without this limit, the leadership
+# would then keep moving from replica to replica.
 AGAIN_AFTER_S = 300.0
 
 
 class SlowLeader:
-    """Compares the duration of each of the leader's syncs with its followers'."""
+    """Compares the duration of each leader sync with the followers' ack times."""
 
     def __init__(
         self,

@@ -5,7 +5,7 @@ is at most one transfer; a newer offer replaces it. Files are written in the bul
 only. Wrong data from a peer ends the transfer, and a disk error ends this process.
 
 The sender never resends a piece. Without an ack it waits for SILENCE_S, and then offers
-the snapshot again. Two rules avoid that wait:
+the snapshot again. The receiver avoids that wait in two cases:
 
 1. An offer can arrive while our own link to the sender is down. The last ack that could
    not be sent is sent when the link is up again.

@@ -65,7 +65,7 @@ class SnapshotSender:
         return True
 
     def indexes(self, peer: str) -> list[int]:
-        """Return the indexes of the snapshots from which ``peer`` may continue.
+        """Return the indexes of the snapshots after which ``peer`` may need the log.
 
         These are the last snapshot that the peer accepted, and the snapshot on offer.
         They differ if an install takes longer than SILENCE_S.

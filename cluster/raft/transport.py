@@ -36,7 +36,8 @@ class RaftTransport(Transport):
     Outgoing appends do not pass through here: the class `Appends` sends them.
     """
 
-    # The node sets this: the core is built later, because it needs its transport.
+    # `RaftNode` sets this later: the core needs its transport, so it is built after the
+    # transport.
     core: RaftCore
 
     def __init__(
@@ -52,10 +53,11 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append from a leader arrived, on the library's clock.
         self.last_append_s: float | None = None
-        # When we last got an append whose commit index our log had reached.
+        # When an append last arrived whose commit index was within our log. At that
+        # time, our log had every entry that the leader had reported as committed.
         self.complete_s: float | None = None
-        # The term and commit index in the first append from the latest leader that
-        # matched our log.
+        # The term and commit index of the first append that matched our log, among the
+        # appends from the latest leader.
         self.first_match: tuple[int, int] = (0, 0)
         # The commit index in the last append of a leader.
         self.leader_commit = 0
@@ -132,9 +134,10 @@ class RaftTransport(Transport):
         self._votes.asked(term, now_s=library.now_s())
 
     def synced_before(self, at_s: float) -> set[str]:
-        """Return the followers that acknowledged our last sync's entries by ``at_s``.
+        """Return the followers that had acknowledged our synced entries by ``at_s``.
 
-        Call this after the sync, and before ``on_synced``.
+        Only the entries of the sync that has just ended are meant. Call this after that
+        sync, and before ``on_synced``.
         """
         return {
             peer
@@ -157,8 +160,9 @@ class RaftTransport(Transport):
         """Handle an append of the current or a newer term.
 
         While more than MAX_UNSYNCED_BYTES wait for the disk, new entries are dropped as
-        if the link had lost them. Memory would otherwise grow: a leader sends a window
-        of entries after each new connection, and the disk may be full for days.
+        if the link had lost them. Memory would otherwise grow: after each reconnect, a
+        leader sends more entries without waiting for an ack, and our disk may be full
+        for days.
         """
         self.last_append_s = library.now_s()
         self.leader_commit = message.commit_index
@@ -314,8 +318,9 @@ class RaftTransport(Transport):
     def on_forward(self, peer: str, forward: Forward) -> None:
         """Queue a follower's proposal, and ignore duplicates of the message.
 
-        Otherwise the first copy could be refused and the second one accepted. The
-        follower would then report a refusal for a write that took effect.
+        If duplicates were queued too, the first copy could be refused and the second
+        one accepted. The follower would then report a refusal for a write that took
+        effect.
         """
         if forward.request_id <= self._forwarded.get(peer, -1):
             self.stale_dropped += 1

@@ -28,8 +28,8 @@ MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 
 INCARNATION_BYTES = 8
-# The largest entry on the wire. It is well above what a batch may hold (256 KiB, or one
-# command of 640 KiB). Version 0.3.0 accepts only 512 KiB: see
+# The largest entry that a message may carry. It is well above what a batch may hold
+# (256 KiB, or one command of 640 KiB). Version 0.3.0 accepts only 512 KiB: see
 # ``ClusterConfig.may_be_large``.
 MAX_COMMAND_BYTES = 768 * 1024
 
@@ -236,7 +236,10 @@ class IndexQuery(Message, frozen=True, gc=False, tag=20):
 
 
 class IndexAnswer(Message, frozen=True, gc=False, tag=21):
-    """Answers `IndexQuery`: ``index`` covers all writes acknowledged before it."""
+    """Answers `IndexQuery` with an index from the leader's log.
+
+    ``index`` covers all writes that were acknowledged before the query.
+    """
 
     number: Count
     index: Count

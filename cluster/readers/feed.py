@@ -46,16 +46,16 @@ WINDOW_BYTES = 4 * 1024 * 1024
 # After sending entries, the feed pauses this long to collect the next ones into one
 # message.
 GATHER_S = 0.005
-# If the previous write came from a different read replica, a write is delayed this
-# long. Writes of several read replicas then share one log entry, so the number of
-# entries does not grow with the number of read replicas.
+# A write is delayed this long if the previous write came from a different read replica.
+# Writes of several read replicas then share one log entry, so the number of entries
+# does not grow with the number of read replicas.
 PACE_S = 0.01
 # The most unfinished writes per read replica; more are refused as overloaded. A read
 # replica waits for only one write at a time, but writes that it has given up may still
 # be running here.
 MAX_WRITES = 16
 # A read replica is disconnected if it processes no data for this long. Snapshots are
-# sent one at a time, so it could otherwise block other read replicas.
+# sent one at a time, so a stuck read replica could otherwise block the others.
 STUCK_S = 30.0
 # A read replica that was silent for SILENT_S before its connection ended may be
 # partitioned rather than stopped, and may still serve clients. So for MISSED_S,
@@ -153,7 +153,7 @@ class Feed:
         own = {messages.CALL: self._call, messages.RELAY: self._relay}
         self._questions.handlers = ChainMap(own, handlers)  # type: ignore[arg-type]
 
-    # -- for the member
+    # -- methods that the member's `Replica` calls
 
     def applied(self, entry: bytes | None) -> None:
         """Note that the ledger has applied ``entry``, or a snapshot if it is None."""
@@ -393,7 +393,7 @@ class Feed:
             await reader.changed.wait()
 
     def _hurry(self, reader: _Reader) -> None:
-        """Send pending entries now, as a writer at the read replica needs them."""
+        """Send pending entries now, as a client of the read replica awaits a write."""
         if reader.has_room and 0 < reader.index < self._backlog.last:
             self._send_entries(reader)
 

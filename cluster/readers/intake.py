@@ -8,8 +8,8 @@ in docs/internals/architecture.md.
 2. After each message of entries, our CRC must equal the feeder's (I1). We ignore a new
    feeder's status until the CRCs have matched once, since its history may differ from
    ours.
-3. The applied index never decreases (I7). If a feeder cannot continue our log, the read
-   replica starts over with an empty state.
+3. The applied index never decreases (I7). If a feeder's log does not continue our
+   state, the read replica starts over with an empty state.
 4. The age of our state is measured on our own clock. The feeder answers each poll with
    a status, which has its applied index. Once we have applied that index, our state is
    as fresh as the feeder's was when we sent the poll (I10).
@@ -26,8 +26,9 @@ from cluster.ports import Worker
 from cluster.raft.recovery import RESTORE_SLICE_S, restore_in_slices
 from cluster.readers.messages import Entries, Piece, Status
 
-# The most statuses of the feeder to queue until we have applied their index. When the
-# queue is full, a new status replaces the newest queued status.
+# The feeder's statuses wait in a queue until we have applied the index in them. This is
+# the limit of that queue. When the queue is full, a new status replaces the newest
+# queued status.
 MAX_AWAITED = 1_024
 
 

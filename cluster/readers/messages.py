@@ -50,8 +50,8 @@ class Poll(Message, frozen=True, gc=False, tag=1):
     sent_s: float
     index: Count
     feeder: Word
-    # True while the polled member is the sender's feeder, or has a write of the sender
-    # that it has not answered yet.
+    # True while the read replica needs the polled member: the member is its feeder, or
+    # has not yet answered one of its writes.
     is_needed: bool
     # The number of the current subscription, and how many bytes of it the read replica
     # has processed.
@@ -123,7 +123,10 @@ class Failure(Message, frozen=True, gc=False):
         return cls(type(error).__name__, str(error))
 
     def error(self) -> errors.ClusterError:
-        """Return the exception. Any kind but a known refusal is OutcomeUnknown."""
+        """Return this failure as an exception.
+
+        The result is OutcomeUnknown unless ``kind`` names a known subclass of Refused.
+        """
         kind = vars(errors).get(self.kind)
         is_known = isinstance(kind, type) and issubclass(kind, errors.Refused)
         return (

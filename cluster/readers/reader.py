@@ -54,12 +54,14 @@ from cluster.waiters import IndexWaiters
 
 # How often the feeder is polled, and how often the other members are.
 TICK_S, KEEP_ALIVE_S = 0.1, 1.0
-# A write may still await its answer from a former feeder. It is given up once that
-# member has been silent or stale for this many ticks while the present feeder was up to
-# date. Otherwise the write would block all later writes until its deadline.
+# A write that was sent to a former feeder may still await its answer. The write is
+# given up once the former feeder has been silent or stale for this many ticks in a
+# row, during which the present feeder was up to date. Otherwise the write would block
+# all later writes until its deadline.
 GIVE_UP_TICKS = 20
-# A read replica starts over with another cluster if, for this long, only members of
-# that other cluster have had a leader. This happens after a restore.
+# A read replica discards its state and follows another cluster if, for this long, only
+# members of that other cluster have had a leader. This happens after a restore from a
+# backup.
 OTHER_CLUSTER_S = 5.0
 # When a read replica must discard its state, it calls ``Surroundings.retire`` with a
 # reason that begins with this text.
@@ -297,7 +299,7 @@ class Reader:
             self._is_lagging |= now_s - self._intake.heard_s <= LEADER_SILENT_S
 
     def _watch_cluster(self, now_s: float) -> None:
-        """Start over if only members of another cluster have a leader.
+        """Discard our state if the only members with a leader are of another cluster.
 
         This happens after the cluster was restored from a backup.
         """
@@ -399,7 +401,8 @@ class Reader:
     async def _call(self, method: str, node_id: str, deadline_s: float) -> Any:
         """Call a method of the feeder's `Replica`.
 
-        If ``node_id`` is the feeder itself, another member is called instead.
+        ``node_id`` is the method's argument. If it names the feeder itself, another
+        member is called instead.
         """
         await self._fed(deadline_s)
         others = [
@@ -471,7 +474,10 @@ class Reader:
     wait_stored = wait_applied
 
     def may_apply(self, part: bytes) -> bool:
-        """True until this replica has caught up: it has no log to search."""
+        """True if an entry that is not applied yet may contain the bytes ``part``.
+
+        A read replica has no log to search, so it returns True until it has caught up.
+        """
         return not self._intake.caught_up
 
     def refusal_of(self, node_id: str) -> str:
@@ -493,7 +499,7 @@ class Reader:
         return Glance(Role.FOLLOWER, term, self.applied_index, is_ready)
 
     def status(self) -> ClusterView:
-        """Return the feeder's view, with this replica's own index and age."""
+        """Return the feeder's cluster status, with this replica's own index and lag."""
         source, intake, now_s = self._told_by, self._intake, self._loop.time()
         is_ready = intake.caught_up and not self._is_over
         own: dict[str, Any] = {
@@ -574,7 +580,7 @@ class Reader:
 
 
 def _aged(told: MemberView, silent_s: float) -> MemberView:
-    """Return a replica's status, given that the feeder sent it ``silent_s`` ago.
+    """Adjust a replica's status for its age: the feeder sent it ``silent_s`` ago.
 
     If that is too long ago, the replica is shown as disconnected.
     """

@@ -13,12 +13,13 @@ from cluster.status import REMOVED, ClusterView, Role
 SILENT_POLLS = 5
 # A member counts as stale if it has had no contact with its leader for this long.
 STALE_S = 0.6
-# Read replicas prefer the same feeder until it has this many, and only then use the
-# next member. The writes of one feeder's read replicas share log entries, which saves
-# work for the leader.
+# Read replicas prefer the same feeder until it feeds this many of them, and only then
+# use the next member. The writes of one feeder's read replicas share log entries, which
+# saves work for the leader.
 GROUP = 8
-# The probability, at each choice of a feeder, of switching to an equally good member
-# that GROUP prefers. It is small, so that the read replicas do not all switch at once.
+# Among equally good members, the grouping described at GROUP prefers one. This is the
+# probability that a read replica switches to that member, each time it chooses a
+# feeder. It is small, so that the read replicas do not all switch at once.
 BALANCE_CHANCE = 0.01
 
 
@@ -82,7 +83,7 @@ class Source:
 def choose(
     fit: list[Source], present: Source | None, me: str, random: Random
 ) -> Source | None:
-    """Return the best feeder among ``fit``.
+    """Return the best feeder among the eligible members (``fit``).
 
     If the ``present`` feeder is equally good, it is usually kept (see BALANCE_CHANCE).
     """

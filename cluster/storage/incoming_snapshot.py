@@ -57,7 +57,7 @@ class IncomingSnapshot:
         writer.append(data)
 
     def finish(self) -> SnapshotMeta:
-        """Verify and publish the file; return its description.
+        """Verify the file, give it its final name, and return its metadata.
 
         Raises ValueError if the file is not the offered snapshot, or is older than our
         own snapshot. Raises OSError if the disk fails. The transfer ends in any case.

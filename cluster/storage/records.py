@@ -91,8 +91,9 @@ def _encode_hard_state(record: HardState) -> bytes:
 def decode(data: bytes, start: int, end: int) -> list[Record]:
     """Return the records in ``data[start:end]``.
 
-    Raises ValueError for anything that ``encode`` does not write. The batch's checksum
-    was right, so such data is not damage: another program wrote it.
+    Raises ValueError for anything that ``encode`` does not write. The caller has
+    already verified the batch's checksum. So such data was not damaged on disk: another
+    program wrote it.
     """
     records: list[Record] = []
     place = start

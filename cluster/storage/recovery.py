@@ -87,8 +87,8 @@ def marker_name(sequence: int, cluster_id: str) -> str:
 class EndMarker:
     """An empty file whose name says which segment is the newest one of the log.
 
-    Without the marker, nothing on the disk would show that the newest segment is
-    missing, and with it votes and acknowledged entries.
+    Without the marker, nothing on the disk would show the loss of the newest segment,
+    which may hold votes and acknowledged entries.
 
         newest-0000000000000007.4f0c52aab1d90e37      segment 7, of that cluster
 

@@ -43,7 +43,7 @@ class RetryingWorker:
         done: Callable[[T], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        """Run ``job`` after those before it, then ``done(result)``.
+        """Run ``job`` after all earlier jobs, and then call ``done(result)``.
 
         ``failed(error)`` is called only for errors that waiting cannot fix.
         """
@@ -85,7 +85,10 @@ class RetryingWorker:
         self._worker.submit(run, finished, came_back)
 
     def repeat(self) -> bool:
-        """Try the first waiting job again; False if none waits or it is running."""
+        """Retry the first waiting job.
+
+        Returns False if no job waits, or if a retry is running already.
+        """
         if self.error is None or self._is_repeating:
             return False
         self._is_repeating = True

@@ -108,8 +108,8 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
 def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent:
     """Read one segment.
 
-    Raises DiskCorrupt if data is damaged that had been synced. Data counts as synced if
-    a later batch says so, or if this is not the ``newest`` segment. Other damage at the
+    Raises DiskCorrupt if synced data is damaged. Data counts as synced if a later batch
+    records it as synced, or if this is not the ``newest`` segment. Other damage at the
     end of the newest segment is an unfinished write, which was never acknowledged, and
     is no error.
     """

@@ -42,7 +42,7 @@ def snapshot_indexes(names: Iterable[str]) -> list[int]:
 
 
 class SnapshotStore:
-    """The snapshots of one data directory, and the reserved disk space for the next.
+    """A data directory's snapshots, and the disk space reserved for the next one.
 
     Invariant: only the newest snapshot is needed. Older snapshots are removed only
     after the newest was written completely or, if it came from a peer, verified.
@@ -78,11 +78,12 @@ class SnapshotStore:
     def write(
         self, meta: SnapshotMeta, chunks: Iterable[bytes], *, is_only_copy: bool = False
     ) -> SnapshotMeta:
-        """Write and publish a snapshot, remove older ones; return it with its size.
+        """Write a snapshot and remove older ones; return ``meta`` with the file size.
 
-        With ``is_only_copy``, the file is read back and verified before it is
-        published, as no other replica has the state. After an error the former snapshot
-        still exists. Raises OSError, and DiskCorrupt if the verification fails.
+        With ``is_only_copy``, the file is read back and verified before it gets its
+        final name, as no other replica has the state. After an error the former
+        snapshot still exists. Raises OSError, and DiskCorrupt if the verification
+        fails.
         """
         self._check_newer(meta.index)
         temporary = snapshot_name(meta.index) + ".tmp"

@@ -97,6 +97,7 @@ class ThreadWorker:
             self._ended.set_result(None)
 
     def _hand_back[T](self, callback: Callable[[T], None], value: T) -> None:
-        # A closed loop raises RuntimeError, and needs no result.
+        # RuntimeError means that the event loop is closed, so nothing waits for the
+        # result.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(callback, value)

@@ -60,8 +60,8 @@ class Wal:
         # The offset up to which the newest segment is preallocated with zeros.
         self._prepared_bytes = 0
         self._has_loose_end = False
-        # Segments up to this sequence number may be deleted already, although the
-        # deletion is not synced yet.
+        # The files of the segments up to this sequence number may be deleted already,
+        # even if ``_segments`` still lists them because the deletion is not synced yet.
         self._dropped_sequence = 0
         self._failure: BaseException | None = None
         # The size of the log at startup, plus all bytes written since. It never
@@ -111,7 +111,10 @@ class Wal:
         self._guarded(lambda: self._rotate(identity))
 
     def drop_before(self, index: int) -> None:
-        """Remove segments whose entries all precede ``index``, except the newest."""
+        """Remove the segments with no entry at or after ``index``.
+
+        The newest segment is never removed.
+        """
         self._guarded(lambda: self._drop_before(index))
 
     def close(self) -> None:

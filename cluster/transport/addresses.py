@@ -10,7 +10,7 @@ from typing import Any
 
 from cluster.transport.settings import Address
 
-# The most addresses to try for one name.
+# The most IP addresses to try for one host name.
 MAX_ADDRESSES = 8
 # The most guessed addresses to keep for one peer, and the number of failed attempts
 # after which a guess is dropped (about a minute). A guess is the host from which the
@@ -21,7 +21,7 @@ MAX_TRIES = 60
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """One address of a name, for socket calls."""
+    """One IP address of a host name, in the form that socket calls take."""
 
     family: int
     sockaddr: tuple[Any, ...]
@@ -80,8 +80,8 @@ class AddressBook:
     def __init__(self, configured: Mapping[str, Address]) -> None:
         self._configured = configured
         self._learned: dict[str, Address] = {}
-        # Maps each peer to its guessed addresses, the likeliest first, and each address
-        # to its number of failed attempts.
+        # Maps each peer to its guessed addresses, the likeliest first. The inner dict
+        # maps each address to its number of failed attempts.
         self._guesses: dict[str, dict[Address, int]] = {}
 
     def learn(self, peer: str, text: str) -> None:
@@ -130,7 +130,7 @@ class AddressBook:
                 del guesses[address]
 
     def of(self, peer: str) -> list[Address]:
-        """Return the addresses to dial, in this order."""
+        """Return the addresses of ``peer``, in the order in which to dial them."""
         return list(dict.fromkeys((*self._names(peer), *self._guesses.get(peer, ()))))
 
     def disputed(self, peer: str) -> Address | None:

@@ -30,8 +30,9 @@ Machine = Initiator | Responder
 class Connection(asyncio.Protocol, ABC):
     """One TCP or TLS connection.
 
-    Invariant: after ``end`` no frame is delivered, though the transport may still send
-    a last message with the reason. ``ended`` is done when the socket is released.
+    Invariant: no frame is delivered after ``end`` was called. The transport may still
+    send the peer a last message that says why the connection ends. The future ``ended``
+    is done when the socket is released.
     """
 
     def __init__(
@@ -86,7 +87,7 @@ class Connection(asyncio.Protocol, ABC):
         return False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin the handshake, under its deadline."""
+        """Begin the handshake, and start the timer for its deadline."""
         # The cast is needed because uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         if self.is_closing:
@@ -144,7 +145,7 @@ class Connection(asyncio.Protocol, ABC):
             self.ended.set_result(None)
 
     def end(self, reason: Reason | None = None, detail: str = "") -> None:
-        """Close at once, and drop unsent bytes. A ``reason`` is counted and reported.
+        """Close at once, drop unsent bytes, and count and report ``reason``, if any.
 
         ``connection_lost`` follows in a later iteration of the event loop.
         """

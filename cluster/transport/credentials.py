@@ -52,7 +52,7 @@ def name_of(security: Security) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Certificates:
-    """Our certificate and its authorities. All fields come from the same files."""
+    """Our certificate and trusted authorities, from one reading of the files."""
 
     accepting: ssl.SSLContext
     dialling: ssl.SSLContext
@@ -107,7 +107,7 @@ class Credentials:
         node_id: str,
         on_read: Callable[[str, tuple[str, ...]], None],
     ) -> None:
-        """Read the files. Raises ConfigError if one is invalid, or nothing is there.
+        """Read the files. Raises ConfigError if one is invalid, or none exists.
 
         ``on_read(trouble, accepts)`` is called after a change of the files. ``trouble``
         is empty if the files are valid, and ``accepts`` is the new result of
@@ -162,7 +162,10 @@ class Credentials:
 
     @property
     def offered(self) -> tuple[str, ...]:
-        """Which new credentials await a peer's acceptance: ``certificate``, ``key``."""
+        """The kinds (``certificate``, ``key``) of our new, unconfirmed credentials.
+
+        A new credential is unconfirmed until the peers have accepted it.
+        """
         found = {CERTIFICATE: self._offered, KEY: self._offered_keys}
         return tuple(name for name, offer in found.items() if offer is not None)
 
@@ -197,7 +200,7 @@ class Credentials:
         return tuple(dict.fromkeys(name for name in names if name))
 
     def incoming(self, *, is_tls: bool) -> Way | None:
-        """Return how to secure a connection that begins with TLS, or without.
+        """Return how to secure an incoming connection; ``is_tls`` says if it uses TLS.
 
         Returns None if this replica does not accept that kind of connection.
         """

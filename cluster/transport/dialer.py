@@ -59,11 +59,12 @@ class Dialer:
         self._setback = ""
         # Why the peer cannot be reached now; None if it can.
         self.problem: Trouble | None = None
-        # True if the peer was last found at another address than the settings give.
+        # True if the peer was last reached at an address that differs from the one in
+        # our settings.
         self.has_moved = False
 
     async def run(self) -> None:
-        """Dial until cancelled, which also ends the present connection."""
+        """Keep connecting to the peer until cancelled; then end the connection."""
         try:
             while True:
                 link = await self._connect()

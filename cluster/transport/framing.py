@@ -8,7 +8,7 @@ class FrameTooLong(ValueError):
 
 
 def prefix(length: int) -> bytes:
-    """Return the length that goes before a body."""
+    """Encode the length prefix that precedes a frame's body."""
     return length.to_bytes(PREFIX_BYTES, "big")
 
 

@@ -129,7 +129,7 @@ class Share:
 def initiator_keys(
     key: SharedKey, exchanged: bytes, transcript: bytes
 ) -> tuple[AeadSealer, AeadOpener]:
-    """Return the initiator's keys to send and to receive."""
+    """Return the initiator's keys: one for sending, and one for receiving."""
     to_responder, to_initiator = _derive(key, exchanged, transcript)
     return AeadSealer(to_responder), AeadOpener(to_initiator)
 
@@ -137,7 +137,7 @@ def initiator_keys(
 def responder_keys(
     key: SharedKey, exchanged: bytes, transcript: bytes
 ) -> tuple[AeadSealer, AeadOpener]:
-    """Return the responder's keys to send and to receive."""
+    """Return the responder's keys: one for sending, and one for receiving."""
     to_responder, to_initiator = _derive(key, exchanged, transcript)
     return AeadSealer(to_initiator), AeadOpener(to_responder)
 
@@ -281,7 +281,7 @@ class Responder:
 
 
 def _proves(names: Collection[str], peer: str) -> bool:
-    """True if a certificate with these names is the peer's."""
+    """True if a certificate for ``names`` proves the identity ``peer``."""
     return is_reader(peer) if READER_ID in names else peer in names
 
 

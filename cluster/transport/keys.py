@@ -119,7 +119,7 @@ def _parse_key(line: str, where: str, prefix: str) -> SharedKey:
 
 
 def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
-    """Return how a key file is exposed, None if it is private enough.
+    """Return why a key file's permissions are too open, or None if they are not.
 
     Only the owner may read the file. A file that root owns and that we read through our
     group is accepted as well: Kubernetes mounts secrets like that for a non-root
@@ -137,13 +137,17 @@ def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
 def read_key_file(path: Path, prefix: str = PREFIX) -> tuple[SharedKey, ...]:
     """Return the keys in the file, in order.
 
-    Raises ConfigError if it cannot be read, is exposed, or holds something else.
+    Raises ConfigError if the file cannot be read, is accessible to other users, or
+    contains anything but keys.
     """
     return parse_keys(key_file_text(path), f"key file {path}", prefix)
 
 
 def key_file_text(path: Path) -> str:
-    """Return a key file's text. Raises ConfigError if it is unreadable or exposed."""
+    """Return a key file's text.
+
+    Raises ConfigError if the file is unreadable, or accessible to other users.
+    """
     try:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())

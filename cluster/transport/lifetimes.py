@@ -20,7 +20,8 @@ MAX_ISSUERS = 10
 class Lifetime(NamedTuple):
     """The period of validity, in Unix seconds.
 
-    ``ends_with`` names the authority that expires before the certificate, if any.
+    If a certificate authority in the chain expires before the certificate itself,
+    ``ends_with`` names that authority.
     """
 
     begins_s: float

@@ -34,8 +34,8 @@ ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
 NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 # The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake never begins
-# with this byte, since as the first byte of a length it would announce a frame of 350
-# MB.
+# with this byte. It begins with a frame's length, and a length with this first byte
+# would be 350 MB.
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
@@ -264,7 +264,7 @@ class Listener:
 
 
 def _refuse(sock: socket.socket, *, is_tls: bool) -> NoReturn:
-    """Tell the other side that we do not accept its way to secure the connection.
+    """Tell the other side that we do not accept its kind of security (TLS or not).
 
     Raises HandshakeFailed.
     """

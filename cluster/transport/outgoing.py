@@ -23,8 +23,8 @@ class OutgoingLink(Connection):
     """Sends frames to one peer; each event loop iteration makes one write.
 
     The peer sends nothing on this connection, so a dead peer shows only when we send.
-    The link ends if, for ``silence_s``, our kernel accepts none of the waiting bytes,
-    or the peer's host acknowledges none (TCP_USER_TIMEOUT).
+    The link ends if our kernel accepts none of the waiting bytes for ``silence_s``. It
+    also ends if the peer's host acknowledges no bytes for that long (TCP_USER_TIMEOUT).
     """
 
     def __init__(

@@ -197,7 +197,8 @@ class Race:
     def _win(self, attempt: _Attempt) -> None:
         """Make ``attempt`` the winner, and end the other attempts.
 
-        The others are queued again, in case the rest of the winner's handshake fails.
+        Their addresses are queued again, in case the rest of the winner's handshake
+        fails.
         """
         self._winner = attempt
         for other in self._running:
@@ -234,9 +235,9 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # Keep the earlier failures only if we fell back to the shared key. If
-                # the peer refused our new certificate but accepts the old one, `trials`
-                # reports that.
+                # ``setback`` gets the failures of the earlier credentials only if we
+                # fell back to the shared key. If the peer refused our new certificate
+                # but accepts the old one, the module `trials` reports that instead.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True

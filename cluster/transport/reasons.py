@@ -41,11 +41,11 @@ class Reason(StrEnum):
     BAD_FRAME = "bad_frame"
     # The connection ended within a frame.
     TRUNCATED = "truncated"
-    # A peer sent frames on the connection on which only we send.
+    # A peer sent frames on our outgoing connection, where only we may send.
     UNEXPECTED = "unexpected_bytes"
-    # Nothing arrived for too long.
+    # Nothing has arrived from the peer within the silence timeout.
     SILENT = "silent"
-    # The kernel accepted none of our outgoing bytes for too long.
+    # For too long, the kernel has not accepted any of our outgoing bytes.
     STUCK = "stuck"
     # The peer reads more slowly than we send.
     BUFFER_FULL = "buffer_full"

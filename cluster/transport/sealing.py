@@ -23,7 +23,7 @@ class Sealer(Protocol):
     """Encrypts and authenticates (seals) the frames that we send, in order."""
 
     def seal(self, frame: bytes) -> bytes:
-        """Return the frame as it is sent."""
+        """Return the bytes to send for ``frame``."""
 
 
 class Opener(Protocol):

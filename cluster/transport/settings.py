@@ -96,11 +96,11 @@ class LinkLimits:
     # connections are closed immediately.
     unauthenticated: int = 64
     handshake_s: float = 3.0
-    # The connect timeout for each address; a name may have several.
+    # The connect timeout for each IP address; a host name may have several.
     connect_s: float = 2.0
     resolve_s: float = 2.0
-    # A link ends if for this long nothing was received, or the kernel accepted none of
-    # the waiting bytes.
+    # A link ends if it has received nothing for this long, or if the kernel has
+    # accepted none of its outgoing bytes for this long.
     silence_s: float = 4.0
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0

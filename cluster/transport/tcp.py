@@ -110,8 +110,8 @@ class TcpLinks:
         # Maps ``certificate`` or ``key`` to the reason why peers refuse our new
         # certificate or key. The reason is empty if no peer has refused it yet.
         self._opinions: dict[str, str] = {}
-        # This call must come last: if the files have just changed, it calls back into
-        # this object.
+        # This call must come after all attributes are set: if the credential files have
+        # just changed, it calls back into this object.
         self._in_force = self._credentials.accepts()
         if self._in_force:
             report("Raft connections are authenticated", {"by": self._in_force})
@@ -276,7 +276,7 @@ class TcpLinks:
         return {peer: link.remote for peer, link in self._readers.items()}
 
     def problems(self) -> dict[str, Trouble]:
-        """Return why each peer cannot be reached now, or would refuse a new link."""
+        """Map each peer to why it is unreachable now, or would refuse a new link."""
         future = {p: t for p, t in self._trials.problems.items() if p in self._outgoing}
         now = {peer: d.problem for peer, d in self._dialers.items() if d.problem}
         return future | now

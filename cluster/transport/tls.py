@@ -53,7 +53,7 @@ def peer_names(der: bytes | None) -> frozenset[str]:
     try:
         return certificate_names(x509.load_der_x509_certificate(der))
     except MALFORMED:
-        # Our authority has signed the certificate, but it is malformed.
+        # A trusted authority has signed the certificate, but it is malformed.
         return frozenset()
 
 

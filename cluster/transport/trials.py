@@ -38,8 +38,9 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# While peers refuse our certificate or key, or have not tested a new one yet, the pause
-# between test handshakes doubles up to this limit.
+# The test handshakes are repeated while peers refuse our certificate or key, or while a
+# new certificate or key is still untested. The pause between the repetitions doubles up
+# to this limit.
 RETRY_MAX_S = 5.0
 # If a peer closes the connection without a reason, we try once more after this pause.
 # The peer may just have been shutting down, and not refusing our certificate.
@@ -57,8 +58,8 @@ class Trials:
 
     ``judged(name, accepted, refused)`` is called after each round that has tested new
     credentials. ``name`` is ``certificate`` or ``key``. ``accepted`` lists the peers
-    that accept them, and ``refused`` maps the peers that refuse them to the reason. For
-    a key, the reason is empty.
+    that accept the new credential, and ``refused`` maps each peer that refuses it to
+    the reason. For a key, the reason is empty.
     """
 
     def __init__(
@@ -182,7 +183,7 @@ class Trials:
         A result is the reason for the refusal, or None if the peer accepts. There is no
         result if the peer did not answer, or does not support that kind of credentials.
         New credentials are always tested. Credentials that are already in use are
-        skipped once one test has succeeded.
+        tested only if the peer has accepted none of the earlier ``ways``.
         """
         said: dict[Way, Trouble | None] = {}
         for way in ways:

@@ -86,9 +86,9 @@ def explained(failed: HandshakeFailed) -> Trouble:
 def combined(troubles: Collection[Trouble]) -> Trouble:
     """Combine the failures of the credentials that were tried for one connection.
 
-    The codes describe at most one refused certificate. If both were refused, the peer's
-    certificate takes precedence over ours, as we know exactly what is wrong with the
-    peer's.
+    The codes describe at most one refused certificate. If both our certificate and the
+    peer's were refused, the codes describe the peer's, as we know exactly what is wrong
+    with that one.
     """
     refusals = [one for one in troubles if one.certificate_problem]
     refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)

@@ -79,7 +79,10 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class AnswerHead:
-    """The unencrypted part of the answer. Its fields are only for shared keys."""
+    """The unencrypted part of the responder's answer.
+
+    Its fields are used only with a shared key.
+    """
 
     nonce: bytes = b""
     point: bytes = b""

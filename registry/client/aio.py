@@ -182,7 +182,10 @@ class AsyncRegistry:
             await self.registrations.end_all()
 
     async def _close_views_and_reporter(self) -> None:
-        """Close views and reporter concurrently: each may wait during an outage."""
+        """Close the views and the reporter at the same time.
+
+        Either may have to wait while the registry is down.
+        """
         last_report = in_background(self._reporter.close(), name="registry last report")
         try:
             await self._views.close()

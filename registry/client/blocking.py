@@ -312,7 +312,10 @@ class Registry:
             yield call
 
     def found(self, wanted: UrlName, wait_s: float = math.inf) -> tuple[Calls, View]:
-        """Return ``Calls`` and the view of the service in a URL, for integrations."""
+        """Return this client's ``Calls`` and the view of the service that a URL names.
+
+        The integrations with HTTP libraries use this.
+        """
         inner, _ = self._running()
         view = inner.calls.found(wanted)
         if view is None:
@@ -377,7 +380,7 @@ class BlockingView:
         self._pid = os.getpid()
 
     def _here(self) -> View:
-        """Return the view of this process."""
+        """Return the underlying view; after a fork, start a new one for the child."""
         if self._pid != os.getpid():
             self._view, self._loop = self._watch(self.name)
             self._pid = os.getpid()
@@ -394,9 +397,10 @@ class BlockingView:
         self.close()
 
     def close(self) -> None:
-        """Stop following the service. Loops over its changes end."""
+        """Stop following the service. This ends any ``for`` loop over the view."""
         if self._pid == os.getpid():
-            # The loop is closed, which has closed the view already.
+            # RuntimeError means that the event loop is closed. The view was then closed
+            # with it.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._view.close)
 
@@ -482,7 +486,7 @@ def _kept(
             raise
         finally:
             if pid == os.getpid():
-                # Closing the client has already deregistered the instance.
+                # If the client is closed, it has already deregistered the instance.
                 with suppress(ClientClosed):
                     wait_for(loop, registrations.end(keeper))
 

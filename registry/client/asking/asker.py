@@ -142,8 +142,9 @@ class Asker:
         ``waits_s`` is how long the replica may hold a blocking query while it waits for
         a change. ``min_index`` is a further Raft index that the response must include.
         """
-        # Use a short first try if the read waits for an index from an earlier read. If
-        # the cluster has lost its data, no replica will ever reach that index.
+        # If the read must wait for the index that an earlier read has returned, give
+        # its first try a short timeout. The cluster may have lost its data, and then no
+        # replica will ever reach that index.
         is_urgent |= not waits_s and self._seen_index() > self.writes.min_index
         ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
         answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
@@ -156,9 +157,10 @@ class Asker:
         return answer
 
     def _seen_index(self) -> int:
-        """Return the highest index read if the client just changed replica; else 0.
+        """Return the highest index that recent reads have returned, or 0.
 
-        Reads ask for this index, so that the new replica returns no older data.
+        The result is 0 unless the client has just changed replica. Reads then ask for
+        this index, so that the new replica returns no older data than the former one.
         """
         has_moved = now_s() < self.replicas.moved_s + MOVED_S
         return self.writes.seen_index(now_s()) if has_moved else 0
@@ -179,9 +181,10 @@ class Asker:
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Repeat a failed in-memory lookup as a GET, so that the registry records it.
+        """Send a GET that only tells the registry of a lookup that found no instance.
 
-        Even the first try is taken from the retry budget, to limit this extra load.
+        The client had answered that lookup from memory. Even the first try of the GET
+        counts against the retry budget, to limit this extra load.
         """
         wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
         if wait_s is None:
@@ -349,7 +352,7 @@ class Asker:
     async def _exchange(
         self, url: str, method: str, path: str, body: object, within_s: float
     ) -> ReplicaResponse:
-        """Send one request. Shortly before it times out, probe the next replicas."""
+        """Send one request, and probe other replicas if it is about to time out."""
         looks: list[asyncio.Task[None]] = []
         timer = asyncio.get_running_loop().call_later(
             max(within_s / 2, within_s - _CHECK_S),
@@ -373,7 +376,7 @@ class Asker:
         return answer
 
     async def look_ahead(self, silent_url: str) -> None:
-        """Find out if the next replicas hang, too, so that a retry can skip them."""
+        """Probe the next replicas in the list, so a retry can skip those that hang."""
 
         async def test(url: str) -> None:
             self.replicas.mark_silent(url, now_s())

@@ -108,7 +108,7 @@ class CallerName:
                 caller._rename()
 
     def close(self) -> None:
-        """Stop other clients from using this client's service as their caller name."""
+        """Keep other clients from taking their caller name from this client."""
         _open.pop(weakref.ref(self), None)
 
     def _rename(self) -> None:

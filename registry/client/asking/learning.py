@@ -34,7 +34,8 @@ from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
 # The bounds of the pause between two rounds of probes of the replicas' addresses. The
-# shortest pause applies while requests fail although some address responds.
+# shortest pause applies while the client's requests fail although some address still
+# responds to probes.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
 # After a member list has arrived, requests do not ask for another for this long.
@@ -117,7 +118,7 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that requests the member list if that list has changed.
+        """Return the header that asks a replica to send its member list if it is new.
 
         Raises NotInUse for a learned address that may no longer be used.
         """
@@ -141,7 +142,7 @@ class Learning:
             self._cluster_id, self._learned, self._tag = cluster_id, [], tag_of("")
             self._use(())
         members = self._usable(words)
-        if words:  # A client without a valid token gets only the id.
+        if words:  # A client without a valid token gets only the cluster id.
             self._tag = tag_of(text)
             self._learned = [one for one in members if not self.is_given(one)]
         if self._memory is not None:

@@ -19,7 +19,8 @@ from registry.client.errors import RegistryError
 # a program that is just starting time to register, so that the read carries the name of
 # the program's service as its caller.
 BEFORE_READ_S = 0.5
-# The pause after each batch of reports, which has one read per missed service.
+# The pause after each batch of reports. A batch has one read for each service that had
+# no instance.
 PAUSE_S = 5.0
 MAX_PENDING = 1_000
 # Timeout of the last reads, when the client closes.
@@ -52,7 +53,8 @@ class Misses:
         pending = self._pending
         if self._task and name not in pending and len(pending) < MAX_PENDING:
             pending[name] = tags, zone
-            with suppress(RuntimeError):  # The loop is closed.
+            # RuntimeError means that the event loop is closed.
+            with suppress(RuntimeError):
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
     async def close(self) -> None:

@@ -117,7 +117,7 @@ def _connection(
 def _socket_at(
     ip_address: str, connection: http.client.HTTPConnection, tls: ssl.SSLContext | None
 ) -> socket.socket:
-    """Connect to this address, and check the certificate for the connection's host."""
+    """Connect to ``ip_address``, but verify the certificate against the host name."""
     address = (ip_address, connection.port)
     sock = socket.create_connection(address, connection.timeout)
     if not isinstance(connection, http.client.HTTPSConnection):

@@ -41,7 +41,7 @@ def service_path(
 class RouteOptions(TypedDict, total=False):
     """Options of ``route``: how the registry picks an instance."""
 
-    # A balancing policy, instead of the service's own.
+    # A load balancing strategy to use instead of the service's own.
     policy: str
     # The routing key, such as a user id. Calls with the same key stay on one side of a
     # traffic split, and with ``consistent_hash`` at one instance.
@@ -99,7 +99,7 @@ def _path(
     options: Mapping[str, str],
     conditions: Sequence[tuple[str, str]],
 ) -> str:
-    """Build the path. Empty ``options`` are left out; empty ``conditions`` are kept.
+    """Build the path. Empty values are dropped from ``options``, not ``conditions``.
 
     Raises InvalidRequest for an empty name, because the path would then list all
     services.

@@ -32,20 +32,21 @@ FIRST_PAUSE_S = 0.1
 # The longest backoff from a replica that has failed. It is short, because heartbeats
 # must get through soon after the replica is back.
 LONGEST_PAUSE_S = 1.0
-# The longest backoff from a replica that drops new connections, as it may be short of
-# CPU for their handshakes. A client with a short lease lowers this limit; see
+# The longest backoff from a replica that drops new connections. Such a replica may be
+# short of CPU for TLS handshakes. A client with a short lease lowers this limit; see
 # ``longest_dropped_s``.
 LONGEST_DROPPED_S = 4.0
-# The bounds of the backoff for an overloaded replica, which more requests would only
-# harm.
+# The bounds of the backoff from an overloaded replica. More requests would only add to
+# its load.
 FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
 # For this long, a replica that has timed out or has no leader is tried after the
 # others.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-# The client chooses another home replica for AVOIDED_S if its home reports that it is
-# busy, or if the client has to fail over within SETTLING_S of moving back there.
+# The client avoids its home replica for AVOIDED_S in two cases: the replica reports
+# that it is busy, or the client has to fail over within SETTLING_S of moving back
+# there. Another replica is the home meanwhile.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
 # For this long after the client changes replica, reads ask for the newest index that
 # the client has seen. A replica that lags by more than this time is not ready, and gets
@@ -86,8 +87,9 @@ class Replicas:
         # list of addresses.
         self._lot = random()
         self._at = int(self._lot * len(self.urls))
-        # The replica that gets all of the client's requests and streams. It is empty
-        # from a failover until the client has moved back to its home replica.
+        # The replica at which the client has settled: it gets all requests and streams.
+        # After a failover this is empty, until the client has moved back to its home
+        # replica.
         self.settled = self.urls[self._at]
         self._settled_s = -math.inf
         # When the client last changed replica for a reason other than a failure.
@@ -154,7 +156,7 @@ class Replicas:
             self.on_settled(url)
 
     def avoid(self, url: str, now_s: float) -> None:
-        """Choose another home replica than ``url`` for AVOIDED_S.
+        """Use a replica other than ``url`` as the home for the next AVOIDED_S.
 
         The client keeps using ``url`` until the new home has passed a probe.
         """
@@ -254,9 +256,9 @@ class RetryBudget:
         self._at_s = 0.0
 
     def spend(self, now_s: float, *, within_s: float) -> float | None:
-        """Take one retry; return the seconds to wait before it.
+        """Take one retry from the budget; return the seconds to wait before retrying.
 
-        Return None, and take nothing, if that is longer than ``within_s``.
+        Return None, and take nothing, if the wait would be longer than ``within_s``.
         """
         earned = max(0.0, now_s - self._at_s) * self.PER_S
         self._left = min(self.MAX_RETRIES, self._left + earned)
@@ -290,7 +292,8 @@ class OwnWrites:
     def seen_index(self, now_s: float) -> int:
         """Return the highest index read in the last MOVED_S seconds, or 0.
 
-        Every ready replica has the indexes that were read before that.
+        Earlier reads do not matter, since every ready replica has reached their indexes
+        by now.
         """
         return self._seen[0] if now_s < self._seen[1] + MOVED_S else 0
 

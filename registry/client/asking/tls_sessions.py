@@ -29,8 +29,8 @@ class _Resuming:
     _verify_at_s = 0.0
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        # Take the session of the previous connection only now, because TLS 1.3 sends
-        # the session ticket after the handshake.
+        # Read the previous connection's session now, and not when that connection was
+        # made: TLS 1.3 sends the session ticket only after the handshake.
         if self._last is not None and self._last.version():
             self._session = self._last.session
         if time.time() >= self._verify_at_s:
@@ -61,8 +61,9 @@ class TlsSessions:
         """Return the argument ``ssl`` for aiohttp's request to this replica."""
         if isinstance(self._context, bool):
             return self._context
-        # gevent may replace ``ssl.SSLContext`` at any time, and aiohttp verifies no
-        # certificate if it gets an instance of the replaced class.
+        # gevent may replace the class ``ssl.SSLContext`` at any time. aiohttp verifies
+        # no certificate if it gets an instance of the old class, so such a cached
+        # context is created again.
         if not isinstance(self._by_url.get(url), ssl.SSLContext):
             resuming = _resuming(ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
             resuming.context = self._context

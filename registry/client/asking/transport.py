@@ -40,7 +40,8 @@ MAX_CONNECTIONS = 64
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
 # A pooled connection is closed once the replica's host has been silent for this long.
-# So all dead connections have left the pool before a request's third try.
+# That is about the time of two tries that time out, so a request's third try gets no
+# dead connection from the pool.
 POOLED_DEAD_S = 6
 _DNS_S = 10
 _READY = "/ready?leader=1"
@@ -277,8 +278,8 @@ class HttpTransport:
         if (learning := self._learning) is not None:
             members = learning.header(url, is_stream=is_stream)
             if learning.is_on and not (self._verifies or learning.is_given(url)):
-                # The program got its token after it created this client. Do not send
-                # that token to an unverified address.
+                # The program has received a token since it created this client. Do not
+                # send that token to an address whose host name TLS does not verify.
                 token = {}
         return {**token, **name, **members, **policies_header(), **self._headers}
 

@@ -1,4 +1,7 @@
-"""The tries of one request, for the integrations and the proxy: picks and retries."""
+"""Picks an instance for each try of a request, and decides on retries.
+
+The integrations with HTTP libraries and the proxy use this module.
+"""
 
 import math
 import time
@@ -66,9 +69,9 @@ def lookup_limit_s(connect_s: float | None, answer_s: float | None) -> float:
 class Attempts:
     """The tries of one request. Together they stay within the caller's timeouts.
 
-    ``with`` picks the first instance or raises NoInstance, and it ends the last try on
-    exit. Entering may block while a tag such as ``leader`` moves to another instance,
-    so async code uses ``async with``.
+    Entering the ``with`` block picks the first instance, or raises NoInstance. Leaving
+    the block ends the last try. Entering may block while a tag such as ``leader`` moves
+    to another instance, so async code uses ``async with``.
 
     ``failed`` and ``answered`` return True only after they have picked the next
     instance, so the caller never discards a response for a retry that cannot be made.
@@ -165,7 +168,7 @@ class Attempts:
         return self
 
     def report_now(self) -> None:
-        """Report the outcome of a try now, because the try may last for days.
+        """Report the current try's outcome now, for a try that may last for days.
 
         For load balancing, the try counts as in progress until the block ends.
         """
@@ -186,7 +189,10 @@ class Attempts:
         return timeout_s if limit_s is None else min(limit_s, timeout_s)
 
     def detach(self) -> ExitStack:
-        """Keep the current try open after the block; closing the result ends it."""
+        """Keep the current try open after the ``with`` block.
+
+        The try ends when the caller closes the returned ExitStack.
+        """
         end, made, self._made = ExitStack(), self._made, None
         if made is not None:
             end.push(made)
@@ -244,7 +250,7 @@ class Attempts:
     def total_s(
         self, limit_s: float | None, *, has_lookup: bool = True
     ) -> float | None:
-        """Return the rest of ``limit_s``, a timeout for all tries together.
+        """Return what remains of ``limit_s``, the timeout for all tries together.
 
         The result is at least 1 ms, unless ``limit_s`` is None or 0.
         """
@@ -290,7 +296,7 @@ class Attempts:
             return False
         try:
             self._pick()
-        except NoInstance:  # Another thread has just changed the list.
+        except NoInstance:  # Another thread has just changed the list of instances.
             return False
         return True
 

@@ -2,8 +2,9 @@
 
 A body is expected to end (``must_end``) if it has a Content-Length, or if the last
 response to the same request ended promptly. A body with the content type of a stream
-need not end. Any other body counts as hanging only in comparison with the responses of
-the other instances: see ``Avoidance.hangs``. This module does no I/O.
+need not end. For any other body, the client decides whether it hangs by comparing it
+with the responses of the other instances: see ``Avoidance.hangs``. This module does no
+I/O.
 """
 
 from collections.abc import Hashable, Mapping

@@ -1,10 +1,11 @@
 """Calls to other services: picks an instance, times the call, and reports it.
 
-The client watches the instance list of each service that it has called, so a rare call
-works even while the registry is down. Watching does not record the client as a caller
-of the service. Otherwise, when a job has finished and its instances are gone, the
-registry would think that a caller still needs that service. The registry learns of real
-calls from the first read, from reports, and from ``Misses``.
+The client watches the instance list of each service that it has called, so even a
+service that is rarely called can be reached while the registry is down. Watching does
+not record the client as a caller of the service. Otherwise, when a job has finished and
+its instances are gone, the registry would think that a caller still needs that service.
+The registry learns of real calls from the first read, from reports, and from
+``Misses``.
 """
 
 import asyncio
@@ -132,8 +133,8 @@ class Calls:
         self._reporter = reporter
         self._trials = trials
         self._views: dict[str, View] = {}
-        # Maps a name in a URL to the registered name, and to the time after which the
-        # name is looked up again if the service has no instance.
+        # Maps a name in a URL to (registered name, time). After that time, the name is
+        # looked up again if the service has no instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused = BoundedMap[UrlName, tuple[Refused, float]](MAX_VIEWS)
         self._beginning: dict[object, asyncio.Task[View]] = {}
@@ -142,7 +143,8 @@ class Calls:
         # Once this many watched services have no instances, a name in a URL is watched
         # only if the registry knows that service.
         self.max_empty_views = MAX_VIEWS
-        # In an application, the HTTP library's instrumentation makes the CLIENT span.
+        # The kind of a call's tracing span. It is not CLIENT, because in an application
+        # the HTTP library's instrumentation creates the CLIENT span.
         self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
         # The calls in progress, and the time of the next report on calls that are still
@@ -181,7 +183,7 @@ class Calls:
             await self._source.asker.look("/services", timeout_s=timeout_s)
 
     def keep(self, name: str) -> None:
-        """Exempt a service from all limits, so that it stays watched once found."""
+        """Exempt a service from the limits on views, so it stays watched once found."""
         self._kept.add(name.lower())
 
     async def find(self, wanted: UrlName, wait_s: float = math.inf) -> View:
@@ -297,9 +299,9 @@ class Calls:
 
         After ``HANGS_S``, the statistics that compare a service's versions count the
         call as given up. If the call succeeds later, they do not count that success.
-        The reason is long polls: an old version would already have many late successes
-        while a new canary had none yet, so the canary would look worse. A late failure
-        is still counted.
+        Otherwise long polls would distort the comparison. An old version's long polls
+        would already be ending with successes while a new canary's were all still
+        waiting, so the canary would look worse. A late failure is still counted.
         """
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
@@ -387,14 +389,17 @@ class Calls:
         raise NoInstance(f"{name} has no healthy instance", code="no_instance")
 
     def _has_room(self, name: str) -> bool:
-        """True if the limits allow watching this name, even if it is unknown."""
+        """True if there is room to watch ``name`` even if no such service exists."""
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
         return empty < self.max_empty_views and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
-        """Look up a name that may be a typo, without being recorded as its caller."""
+        """True if a service with this name, which may be a typo, has instances.
+
+        The registry does not record this client as a caller because of this lookup.
+        """
         view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
 
@@ -522,7 +527,8 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            # Excuse an overdue call: the circuit breakers have counted it already.
+            # Mark an overdue call as excused, so that the circuit breakers do not count
+            # it twice: they counted it when it was reported as overdue.
             is_excused=call.is_excused or (call.is_overdue and not call.was_hung),
             key=call.key,
             status=status,

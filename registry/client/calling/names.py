@@ -40,7 +40,8 @@ class UrlName:
     name: str
     # False if an HTTP library may have converted the name to lower case.
     is_exact: bool
-    # The name ends like ``:8080``, which may be a port or a part of the name.
+    # True if the name ends in a colon and digits, such as ``:8080``. That ending may be
+    # a port, or a part of the name.
     has_port: bool = field(default=False, repr=False)
     # Tags do not change which service is meant, so they are not part of the cache key.
     tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
@@ -162,7 +163,7 @@ def _next_spelling(name: str, after: str) -> str:
 
 
 def choose(wanted: UrlName, names: list[str]) -> str:
-    """Return the registered name that a URL means. Raises InvalidRequest."""
+    """Return the one of ``names`` that the URL refers to. Raises InvalidRequest."""
     if wanted.is_exact and wanted.name in names:
         return wanted.name
     if len(names) > 1:

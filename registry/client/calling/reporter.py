@@ -4,9 +4,9 @@ Any thread may count a call; one task sends the reports. A report that may have 
 is not sent again, as its calls would be counted twice.
 
 If every error were reported promptly, the registry would learn of a new instance's
-errors seconds before its successes. With many callers, an error rate of 15 % would look
-like 50 %. So a single error waits for the regular report, unless the previous report
-included that instance.
+errors seconds before it learned of that instance's successes. With many callers, an
+error rate of 15 % would look like 50 %. So a single error waits for the regular report,
+unless the previous report included that instance.
 
 To reduce its load, a busy replica may allow the client to report a service's fast,
 successful calls later than usual. This is called a *deferral*. A deferral ends early
@@ -53,7 +53,7 @@ from registry.support.names.addresses import NO_INSTANCE
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.
 FAILURE_S = 0.25
-# When an event ends a service's deferral, it does so for all callers at once. So each
+# An event about a service ends that service's deferral at all callers at once. So each
 # caller delays its report by a random time of up to SPREAD_S. Even with the delay of
 # the event stream, the report is then sent within SUCCESS_S.
 SPREAD_S = 3.0
@@ -70,12 +70,13 @@ MAX_WAITING_INSTANCES = 10_000
 # The limits of one request; a larger report is sent in parts. A replica accepts up to
 # 1,000 entries and 256 KiB per request.
 MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
-# A report has at most MAX_SAMPLE latency samples per instance. If it covers many
-# instances (up to MAX_INSTANCES), they share a total of MAX_SAMPLES.
+# A report has at most MAX_SAMPLE latency samples per instance. If the report covers
+# many instances (up to MAX_INSTANCES), they get fewer each, so that the total stays
+# within MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
 # In a deferred report, the instances of a service share only DEFERRED_SAMPLES latency
-# samples, as each sample costs the busy replica CPU. Each instance may still have
-# MIN_SAMPLE.
+# samples, as each sample costs the busy replica CPU. But each instance may always have
+# MIN_SAMPLE samples.
 MIN_SAMPLE, DEFERRED_SAMPLES = 4, 100
 # The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
@@ -140,8 +141,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
 
     service: str
     instance: str
-    # The factory makes msgspec send the field even if it is 0. The registry refuses an
-    # entry without any count.
+    # With a default factory, msgspec sends this field even if it is 0. That is needed
+    # because the registry refuses an entry without any count.
     ok: int = msgspec.field(default_factory=int)
     slow: int = 0
     error: int = 0
@@ -199,7 +200,8 @@ class _InstanceCounts:
 
     before: Counts
     # ``key`` is the routing key if all calls had the same one, and otherwise empty.
-    # ``since_key`` is the same for the failures since the last success.
+    # ``since_key`` follows the same rule, but only for the failures since the last
+    # success.
     key: str
     # ``deferred_s``: the start time of the deferral that delays these calls, if any.
     # ``passed_s``: the time of the last successful call.
@@ -279,9 +281,9 @@ class Tally:
         self._reported: set[tuple[str, str]] = set()
         # When the deferral of each service began, and when it ends.
         self._deferred: dict[str, tuple[float, float]] = {}
-        # A random offset for this client. A deferral ends at this offset plus a
-        # multiple of its length. So one client's deferred services share a report,
-        # while the reports of different clients are spread out.
+        # A random time offset for this client. A deferral ends at this offset plus a
+        # multiple of the deferral's length. So the deferrals of one client end together
+        # and share a report, while the reports of different clients are spread out.
         self._phase_s: float | None = None
         # The number of calls that were not counted because of MAX_WAITING_INSTANCES.
         self.dropped = 0
@@ -432,7 +434,8 @@ class Reporter:
         # The unsent parts of a report. They are kept here because ``close`` may cancel
         # the task between two parts.
         self._unsent: list[list[Counts]] = []
-        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        # The lock is reentrant, because the garbage collector may end an abandoned
+        # call, and so call ``count``, while this thread holds the lock.
         self._lock = threading.RLock()
         self._sooner = asyncio.Event()
         self._is_idle = asyncio.Event()
