@@ -19,8 +19,8 @@ ServiceName = NewType("ServiceName", str)
 # see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
-# A metadata item that marks test instances. The leader ignores them when it detects a
-# mass expiry.
+# A metadata item that marks test instances. The leader leaves such instances out when
+# it looks for a mass expiry.
 TEST_KEY, TEST_VALUE = "registry-test", "true"
 
 # Separates a service's name from its datacenter, as in `shop@west`; see
@@ -32,9 +32,10 @@ MARK = "@"
 HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
-# Metadata keys of the registrations that `registry import` makes. On an imported copy,
-# COPY_MARK's value begins with the source's address. On a copy that was exported to the
-# source, EXPORT_MARK's value is our cluster's id.
+# Metadata keys of the registrations that `registry import` makes. The source is the
+# registry that it imports from. On an imported copy, COPY_MARK's value begins with the
+# source's address. On a copy that was exported to the source, EXPORT_MARK's value is
+# our cluster's id.
 COPY_MARK, EXPORT_MARK = "registry-import", "registry-export"
 
 
@@ -65,7 +66,8 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """
 
     kind: str = "http"
-    # http: a path, or a URL with the registered host and port; grpc: a service.
+    # For http, a path or a URL with the registered host and port. For grpc, the name of
+    # a gRPC service.
     path: str = ""
     interval_seconds: float = 0.0
     timeout_seconds: float = 0.0
@@ -95,11 +97,12 @@ REPORTED_KIND = "reported"
 # client. A check can change the value, but cannot remove the header.
 PROBE_HEADER = "X-Registry-Probe"
 # The header that marks a check that was registered from outside the replica's machine.
-# A new field would need a new schema. A header does not, so the mark also works in a
-# cluster whose upgrade is not finalized.
+# The mark is a header because a new field would need a new schema. This way it also
+# works in a cluster whose upgrade is not finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
-# A value of PROBE_HEADER with this prefix carries the check's ``alias``. A header needs
-# no new schema: older replicas store it, and probe by the address.
+# A value of PROBE_HEADER with this prefix carries the check's ``alias``. Unlike a new
+# field, a header needs no new schema: older replicas simply store the header, and probe
+# by the address.
 WRITTEN_AS = "written as "
 
 
@@ -139,12 +142,12 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
     @property
     def is_reported(self) -> bool:
-        """True if the service reports its result; else it is probed."""
+        """True if the service reports this check's result, so it is not probed."""
         return self.kind == REPORTED_KIND
 
     @property
     def only_reads(self) -> bool:
-        """True if its probe is a GET or HEAD without a body, or no HTTP at all."""
+        """True unless its probe is an HTTP request with a body, or not GET or HEAD."""
         return self.method.upper() in ("", "GET", "HEAD") and not self.body
 
     @property
@@ -231,9 +234,9 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # Schema 7. Key-value pairs that a protocol must return to its own clients. They
     # mean nothing to the catalog and, unlike metadata, other clients do not see them.
     annotations: tuple[tuple[str, str], ...] = ()
-    # This field and the three below need schema 9. Until that schema is agreed, the
-    # catalog ignores them, as older versions do. So a command may carry them without
-    # requiring schema 9.
+    # This field and the three below need schema 9. Until the cluster has switched to
+    # that schema, the catalog ignores them, as older versions do. So a command may
+    # carry them without requiring schema 9.
     #
     # True if the registration is an instance of its own, even at a shared address.
     is_separate: bool = False
@@ -268,12 +271,12 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_machine(self) -> bool:
-        """True if it describes a machine rather than an instance of a service."""
+        """True if this describes a machine rather than an instance of a service."""
         return not self.name
 
     @property
     def has_single_check(self) -> bool:
-        """True if it has a check without a name, and so without a stored result."""
+        """True if it has an unnamed check. The result of such a check is not stored."""
         return self.check is not None or bool(self.health_endpoint)
 
     @property
@@ -283,7 +286,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_probed(self) -> bool:
-        """True if the registry itself makes one of its checks."""
+        """True if the registry itself probes at least one of its checks."""
         if self.check is not None or self.health_endpoint:
             return True
         return bool(self.checks) and not all(c.is_reported for c in self.checks)
@@ -331,7 +334,8 @@ class Registration(
     # 0 means that the registration never expires.
     ttl_seconds: float
     initial_status: Status = Status.HEALTHY
-    # True if it ended the registrations of other services at its address.
+    # True if this registration ended the registrations of other services at its
+    # address.
     exclusive: bool = False
     # The names that this registration is blocked from. Schema 12.
     bars: tuple[Bar, ...] = ()
@@ -355,7 +359,10 @@ class Registration(
 class Drain(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """An instance taken out of the list on purpose; it outlives its registrations."""
+    """Takes an instance off the list on purpose.
+
+    A drain outlives the instance's registrations.
+    """
 
     reason: str
     at_ms: int
@@ -365,8 +372,8 @@ class Drain(
     # How long the drain lasts, by the leader's monotonic clock. 0 means until it is
     # ended by an undrain.
     limit_seconds: float = 0.0
-    # The log position at which the instance left. 0 if it is present, or has not been
-    # seen since the drain began.
+    # The log position at which the instance left. 0 if the instance is still present,
+    # or if it has not been seen since the drain began.
     left_at: int = 0
 
     @property
@@ -381,7 +388,7 @@ class Drain(
 class Transition(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """One change of one instance, and why: a line of a service's history."""
+    """One line of a service's history: a change of one instance, and its cause."""
 
     position: int
     at_ms: int
@@ -403,7 +410,7 @@ class Transition(
 
 
 class LockEnd(StrEnum):
-    """Why a holder has lost its lock. The words are a stored format."""
+    """Why a holder has lost its lock. The values are stored, so never change them."""
 
     RELEASED = auto()
     NOT_RENEWED = auto()
@@ -453,16 +460,17 @@ class Breaker(
     open_ms: int = 0
     # While half open: how many trial calls each replica may hand out in total.
     permits: tuple[tuple[str, int], ...] = ()
-    # A duration. While forced open or disabled, it is how long that state lasts, by the
-    # leader's clock, and 0 means until it is reset. While half open, or open again
-    # after that, it is the time limit for the trial calls.
+    # A duration, whose meaning depends on the state. If the breaker is forced open or
+    # disabled, this is how long that state lasts, by the leader's clock; 0 means until
+    # it is reset. If the breaker is half open, or has opened again after being half
+    # open, this is the time limit for the trial calls.
     limit_ms: int = 0
 
 
 class Instance(msgspec.Struct, frozen=True, gc=False):
     """What a reader sees of one instance: its newest registration, and its status.
 
-    Its breaker and its drain belong to its address.
+    The breaker and the drain belong to the address, not to a registration.
     """
 
     registration: Registration
@@ -480,8 +488,8 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     breaker: Breaker | None = None
     # One result for each of ``registration.checks``, in the same order.
     results: tuple[CheckResult, ...] = ()
-    # True if it is its service's elected leader. ``registration`` then has the tag
-    # ``leader``, which is not stored; see ``instances.elections``.
+    # True if the instance is its service's elected leader. ``registration`` then has
+    # the tag ``leader``, although that tag is not stored; see ``instances.elections``.
     is_elected: bool = False
 
     @property

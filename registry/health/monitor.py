@@ -7,6 +7,9 @@
     SUSPECT          the other replicas are asked -> most agree: SetStatus unhealthy
                                                   -> else: "unreachable from a only"
 
+The left column is the outcome of a probe. PASS, HOLD and SUSPECT are values of
+``ProbeAction``. Renew and SetStatus are commands in the log.
+
 A check that keeps passing without a change is delegated to a worker process, which
 repeats it by itself: see ``standing_orders``.
 
@@ -93,10 +96,10 @@ CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # timestamp, and so differ every time.
 BODY_EACH_S = 60.0
 # While over half of the probe limit is in use, an unhealthy check is retried less
-# often: after its interval, or after this time if that is shorter.
+# often. It then waits for its normal interval, or for this long if that is shorter.
 CROWDED_RETRY_S = 30.0
-# How often the leader counts its probes in flight, and looks for checks that are more
-# than this many seconds overdue.
+# How often the leader counts its probes in flight. It then also looks for checks that
+# are overdue by more than this same time.
 LOOK_EACH_S = 1.0
 # The number of probes in flight is sampled once a second. The lowest of the last
 # USAGE_SAMPLES counts is reported as the usage of the probe limit, to hide short
@@ -259,7 +262,7 @@ class Leadership:
         self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
         self._changed: dict[InstanceKey, None] = {}
         self._has_changed = asyncio.Event()
-        # When the next check is due that has not been given to the scheduler yet.
+        # The due time of the next check that has not been given to the scheduler yet.
         # ``lag_s`` uses this time.
         self._unentered_s = self._clock.now_s()
         # The checks that fail on this replica, although a majority of the replicas
@@ -392,7 +395,7 @@ class Leadership:
                 waiting.clear()
 
     async def _enter_all(self) -> None:
-        """Spread the first probes over one interval, least recently renewed first.
+        """Spread the first probes over one interval, oldest lease renewal first.
 
         The order matters if each leader lasts less than an interval. In a random order,
         some instances could then miss their check under every leader until their leases
@@ -400,7 +403,7 @@ class Leadership:
 
         While checks are late, each iteration of the event loop schedules as many checks
         as the scheduler may start. Otherwise the checks that are already scheduled
-        would run repeatedly before the rest ran once.
+        would run several times before the remaining checks had run at all.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
         async for keys in self._lane.slices(self._catalog.instance_keys()):
@@ -422,7 +425,7 @@ class Leadership:
             await (asyncio.sleep(0) if is_late else self._lane.pause())
 
     def _enter_known(self, key: InstanceKey, share: float, begun_s: float) -> None:
-        """Schedule an instance that was registered before this replica led."""
+        """Schedule the checks of an instance registered under a former leader."""
         slot = self._catalog.instances.slot(key)
         if slot is None or key in self._checks:
             return
@@ -599,7 +602,8 @@ class Leadership:
     ) -> None:
         """Update an expired instance's cause if its port stops or starts responding.
 
-        Only an instance whose port does not respond can count as replaced.
+        The cause matters because an instance can count as replaced only if its port
+        does not respond.
         """
         cause = cause_texts.check_failed(result.cause)
         # Read this check's own cause, since the instance's cause may come from another
@@ -672,7 +676,7 @@ class Leadership:
             self._statuses.put(checked, status, cause)
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> CheckStatus:
-        """Read the status from the catalog; the monitor's copy can lag."""
+        """Read the check's status from the catalog, since our own copy can lag."""
         own = self._catalog.instances.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)
         return stored_status(checked.plan.check_id, slot, failing)
@@ -705,8 +709,8 @@ class Leadership:
         kind = kind_of(slot.cause)
         if kind in SAID_UNHEALTHY:
             if step.action is ProbeAction.PASS and checked.plan.check_id:
-                # The service reports itself unhealthy, so this stores only the check's
-                # result.
+                # The service reports itself unhealthy, so the instance stays unhealthy.
+                # This call stores only the check's result.
                 self._statuses.put(checked, Status.HEALTHY, step.cause)
         elif step.action is ProbeAction.PASS:
             self._statuses.put(checked, Status.HEALTHY, step.cause)
@@ -753,8 +757,9 @@ class Leadership:
             self.partly.pop(checked, None)
             if checked.judgement.may_still_start(self._clock.now_s()):
                 return
-            # The other replicas may have been asked before the check had failed often
-            # enough, only so that a pass there could renew the lease.
+            # The check may not have failed often enough yet. In that case, the other
+            # replicas were asked early, only so that a passed probe there could renew
+            # the lease.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
                 self._statuses.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)

@@ -38,9 +38,10 @@ Address = tuple[str, int]
 
 
 def needs_port_probe(registration: Registration) -> bool:
-    """True for an unchecked instance that a sync on the same machine registered.
+    """True if an instance has no check, and a sync on its machine registered it.
 
-    Only that sync would report the instance's death, and it may die with the instance.
+    Only that sync would report the instance's death, but the sync may die together with
+    the instance.
     """
     copy = registration.copy
     is_local = copy is not None and not copy.trouble and bool(registration.machine)

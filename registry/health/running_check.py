@@ -27,8 +27,8 @@ from registry.state.catalog.instances.named_checks import awaits_probe
 from registry.state.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.state.catalog.records import Lease, Slot, is_machine
 
-# Maps the id of each probed check of an instance that fails, or has not passed yet, to
-# its stored result.
+# The stored results, by check id, of an instance's probed checks that are failing or
+# have not passed yet.
 Failing = Mapping[str, CheckResult]
 
 
@@ -51,8 +51,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     generation: int
     plan: Plan
     judgement: Judgement
-    # The last probe's result. None if the probe passed and the check has no stored
-    # result.
+    # The last probe's result. None if the probe passed and the check is unnamed, since
+    # the catalog stores no result for such a check.
     result: ProbeResult | None = None
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
@@ -66,8 +66,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     renew_after_s: float = 0.0
     # True if a probe has passed since the last renewal in the log.
     has_passed_since: bool = False
-    # While the registry delays this check's probe, it renews the lease anyway. This is
-    # the earliest time for the next such renewal.
+    # If the registry itself delays this check's probe, it renews the lease without a
+    # probe. This is the earliest time for the next such renewal.
     extend_after_s: float = 0.0
     # True while a renewal of the lease is on its way into the log.
     is_renewing: bool = False
@@ -122,8 +122,8 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     if not check_id or slot.status is Status.HEALTHY:
         return CheckStatus(slot.status, slot.cause)
     stored = _stored(check_id, slot, failing)
-    # An instance's cause names a check only if there are several checks. So if this is
-    # the only failing check, use the instance's cause as it is.
+    # An instance's cause names the failing check only if the instance has several
+    # checks. So when only this check fails, use the instance's cause unchanged.
     is_only = stored.status is slot.status and len(failing) == 1
     return CheckStatus(slot.status, slot.cause) if is_only else stored
 
@@ -140,8 +140,8 @@ def combined(
         new += [_unchanged(c, slot, failing) for c in checks if c.waiting is None]
     for status in (Status.UNHEALTHY, Status.STARTING, Status.HEALTHY):
         if worst := [one for one in new if one.status is status]:
-            # Keep the current cause and its time while the check that gave it still
-            # fails.
+            # If the check that gave the current cause still fails, keep that cause and
+            # its timestamp.
             return now if now in worst else worst[0]
     return now
 

@@ -14,11 +14,11 @@ requests need not wait for it.
 Due checks wait in two queues, called lanes. One lane is for *ailing* checks: those that
 are failing or new, and so may take their whole timeout. They get at most seven eighths
 of the probe limit. So thousands of hanging targets delay each other, but not the
-healthy targets. (Half would be too little: a leader that reaches nothing has only
-ailing checks, and must probe them all before their leases end.) Otherwise checks start
-in the order in which they fell due. If ailing checks always went last, an overloaded
-leader would never confirm a failure. Each check is in only one bucket or lane, so all
-memory here is bounded by the number of checks.
+healthy targets. (Half of the limit would be too little: a leader that can reach no
+target has only ailing checks, and must probe them all before their leases end.) Apart
+from this limit, checks start in the order in which they fell due. If ailing checks
+always went last, an overloaded leader would never confirm a failure. Each check is in
+only one bucket or lane, so all memory here is bounded by the number of checks.
 
 The overall limit and the limit for ailing checks each have a reserve on top. It is for
 the services that use little of the limit: see ``fair_queue``.
@@ -35,12 +35,13 @@ from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
-# Checks are grouped at multiples of one of these numbers of ticks. Each number divides
-# the previous one, and divides the ticks of one second.
+# Checks run in groups, at ticks that are multiples of one of these numbers. Each number
+# divides the previous number, and also TICKS_PER_S.
 GROUP_TICKS = (20, 10, 2)
-# How many ticks early a check may run to join a group, for each second of its delay.
+# To join a group, a check may run early: by this many ticks for each second that is
+# left until it is due.
 SPARE_TICKS_PER_S = TICKS_PER_S / 90
-# A group takes no more checks from other ticks once it has this many checks.
+# Once a group has this many checks, no more checks are moved to it from other ticks.
 MAX_GROUP = 64
 # The default limit on concurrent probes. 10,000 targets that hang for 2 s of every 10 s
 # need 2,000.
@@ -86,7 +87,8 @@ class Scheduler[Key: Hashable]:
     ) -> None:
         """``service_of`` maps a check to its service, for sharing the limit fairly.
 
-        Without it, all checks count as one service, and no check can use the reserve.
+        Without it, all checks count as one service, and no check can use the reserve
+        above the limit (see ``fair_queue``).
         """
         self._service_of = service_of
         self._owner = owner
@@ -238,7 +240,7 @@ class Scheduler[Key: Hashable]:
                 handle.cancel()
 
     def _collect_due(self) -> bool:
-        """Move due checks to their queues; False if more due checks remain."""
+        """Move due checks to their queues. Return False if more of them are left."""
         now_tick = _tick(self._clock.now_s())
         budget = HURRIED_TURN_WORK
         while self._ticks and self._ticks[0] <= now_tick:
@@ -256,7 +258,7 @@ class Scheduler[Key: Hashable]:
         return True
 
     def _start(self) -> bool:
-        """Start due probes within the limits; False if more could start right away."""
+        """Start due probes within the limits. Return False if more can start now."""
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
         others, ailing = self._lanes
         while True:
@@ -273,7 +275,7 @@ class Scheduler[Key: Hashable]:
             budget -= self._begin(key, lane)
 
     def _begin(self, key: Key, lane: int) -> int:
-        """Start a probe, and return its cost in units of TURN_WORK's budget."""
+        """Start a probe, and return its cost in the same unit as TURN_WORK."""
         target = self._owner.target(key)
         if target is None:
             return 1
@@ -304,7 +306,7 @@ class Scheduler[Key: Hashable]:
             self.fail(defect)
 
     def _group_tick(self, due_s: float) -> int:
-        """Return the tick at which to run a check: that of a nearby group, if any."""
+        """Return the tick at which to run a check, joining a nearby group if any."""
         tick = _tick(due_s)
         spare_ticks = (due_s - self._clock.now_s()) * SPARE_TICKS_PER_S
         for distance in GROUP_TICKS:

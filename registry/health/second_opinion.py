@@ -4,14 +4,14 @@
     others    Suspect applied --> probe once --20 ms, <= 64--> Opinion in the log
 
 **The leader** asks the other replicas about a failing check by writing a Suspect
-command to the log. They probe the instance, and vote with Opinion commands. The
-leader's own failed probe counts as one vote, unless that probe was inconclusive. The
-instance is unhealthy if more than half of all votes say so. A verdict is given as soon
-as the missing votes cannot change it. Replicas that do not answer in time have no vote.
-A leader that gets no answer at all decides nothing, unless it is the only member,
-because it may itself be partitioned. A dead instance is then removed only when its
-lease ends. For a permanent registration, the leader keeps asking until it gets an
-answer.
+command to the log. They probe the instance, and vote with Opinion commands. Both kinds
+of command are batched: they collect up to 64 items for 20 ms. The leader's own failed
+probe counts as one vote, unless that probe was inconclusive. The instance is unhealthy
+if more than half of all votes say so. A verdict is given as soon as the missing votes
+cannot change it. Replicas that do not answer in time have no vote. A leader that gets
+no answer at all decides nothing, unless it is the only member, because it may itself be
+partitioned. A dead instance is then removed only when its lease ends. For a permanent
+registration, the leader keeps asking until it gets an answer.
 
 Each check of an instance gets its own question. Version 0.2.0 asks and answers for all
 checks of an instance together, and such an answer counts for each of those checks.
@@ -25,12 +25,13 @@ reserve on top of this limit, for the services that use little of it: see
 ``fair_queue``.
 
 **The other replicas** probe each suspected check once. Questions about the ports of
-synced instances (see ``silent_syncs``) have their own queue. A separate leader task
-asks those questions under its own limit, so a shared queue could grow too long to be
-answered in time. Opinions are sent 20 ms after the first opinion is ready, so a target
-that hangs does not delay the others. A question is skipped if the answer would come too
-late, or if the replica that asked no longer leads. The answering task runs on every
-replica, including the leader, which ignores its own questions.
+synced instances (see ``silent_syncs``) have their own queue. The reason is that a
+separate leader task asks those questions under its own limit. A shared queue could
+therefore grow too long to be answered in time. Opinions are sent 20 ms after the first
+opinion is ready, so a target that hangs does not delay the others. A question is
+skipped if the answer would come too late, or if the replica that asked no longer leads.
+The answering task runs on every replica, including the leader, which ignores its own
+questions.
 """
 
 import asyncio
@@ -58,8 +59,8 @@ GATHER_S = 0.02
 # The maximum number of suspicions or opinions in one command.
 MAX_ITEMS = 64
 
-# The least number of second-opinion probes that every replica, of any version, can run
-# at once.
+# Every replica, of any version, can run at least this many second-opinion probes at
+# once.
 LEAST_OPEN = 256
 # The time allowed for the round trip to the other replicas through the log. The probe's
 # timeout is added to it.
@@ -81,13 +82,13 @@ log = structlog.get_logger()
 
 @dataclass(slots=True, eq=False)
 class Question:
-    """One suspected check, and the votes about it by replica."""
+    """One suspected check, and the replicas' votes about it."""
 
     checked: RunningCheck
     # The leader's own vote: its node id if its probe failed, or empty if that probe was
     # inconclusive.
     own: tuple[str, ...]
-    # The ids of the other replicas whose probes have failed, and passed.
+    # The ids of the other replicas, split by whether their probe failed or passed.
     failed: list[str] = field(default_factory=list)
     passed: list[str] = field(default_factory=list)
 
@@ -194,14 +195,14 @@ class SecondOpinion:
         return self._waiting.older_than(time_s)
 
     def withdraw(self, checked: RunningCheck) -> None:
-        """Drop the question: the check passed, is gone or was registered again."""
+        """Drop the question about a check that passed, is gone or registered again."""
         self._waiting.discard(checked)
         if self._open.pop(checked, None) is not None:
             self._places.give_back(checked)
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
-        """Record the log position of our own Suspect, to which its answers refer."""
+        """Record the log position of our own Suspect, as the answers refer to it."""
         asked = self._proposed.pop((command.at_ms, command.items), None)
         if asked is not None:
             self._rounds[position] = asked
@@ -297,8 +298,9 @@ class SecondOpinion:
     async def _propose(
         self, items: tuple[Suspicion, ...], asked: Round, me: str
     ) -> None:
-        # The time identifies the command, so it must be unique. The same checks may be
-        # asked about again while the first command is not yet committed.
+        # The timestamp identifies the command, so it must be unique. The items cannot
+        # identify it, because we may ask about the same checks again before the first
+        # command is committed.
         at_ms = self._last_at_ms = max(self._clock.wall_ms(), self._last_at_ms + 1)
         command = Suspect(items=items, replica=me, at_ms=at_ms)
         self._proposed[(at_ms, items)] = asked

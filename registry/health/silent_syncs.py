@@ -5,15 +5,15 @@
     the port answers, or the sync is back ----------------------------> healthy
 
 1. A *copy* is a registration that a sync has made for a pod or container. No copy is
-   unlisted merely because its sync has stopped reporting. A replica votes against a
-   copy only if it has reached the copy's port before: see ``open_ports``.
+   unlisted merely because its sync has stopped reporting. A replica votes that a copy
+   is dead only if it has reached the copy's port before: see ``open_ports``.
 2. A sync that cannot read its source (such as Docker) also counts as silent, because it
    has no news about its copies.
 3. Silence is measured in lease time, so no sync counts as silent just because the
    registry had no leader.
-4. If most of these copies fail together, on several machines, a network failure is the
-   more likely cause. The copies then stay listed for a while (a *hold*), as in a mass
-   expiry of leases.
+4. If most of the copies that ``open_ports`` tracks fail together, on several machines,
+   a network failure is the more likely cause. The copies then stay listed for a while
+   (a *hold*), as in a mass expiry of leases.
 5. A new leader lists an unlisted copy again only if its port responds, or if that
    leader has itself seen a report from the sync. (After a restart, the log's replay
    makes every sync seem to have just reported.)
@@ -96,8 +96,8 @@ class SilentSyncs(Listener):
     def held(self) -> int | None:
         """The number of instances that stay listed only because many failed at once.
 
-        Instances of services that may be empty are not counted. None if no instances
-        are being held back.
+        Instances are not counted if their service is allowed to be empty. None if no
+        instances are being held back.
         """
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
@@ -342,7 +342,7 @@ class _Leadership:
             )
 
     def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
-        """True if the instance's sync is overdue, and its last probe did not pass.
+        """True if the sync is overdue, and the instance's last probe did not pass.
 
         A sync is overdue after two report intervals. That is long enough: if a network
         breaks, all its syncs fall silent within one interval.

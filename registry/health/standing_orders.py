@@ -15,9 +15,9 @@ check as usual.
 4. All orders end when the set of workers changes, for example when a worker dies or
    hangs. The checks keep their due times, so any delay shows as lag. A probe may then
    be made twice, so a check whose request must not be repeated never gets an order.
-5. Orders run only while the workers use less than half of the probe limit, and their
-   probes count against the scheduler's limit. So only the scheduler has to deal with
-   reaching the limit.
+5. Orders run only while the workers use less than half of the probe limit, and the
+   orders' probes count against the scheduler's limit. So only the scheduler has to deal
+   with reaching the limit.
 6. A worker that lacks CPU keeps its orders, and reports its lag. Returning the orders
    would cost more CPU, so the overload would never end. The leader recalls an order
    before the instance's lease could end.
@@ -39,8 +39,8 @@ from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 # duration).
 Pass = tuple[int, float, float]
 # A check that a worker hands back to the leader: (number of the standing order, start
-# time of its last probe, that probe's result). The result is None if there is none that
-# the leader must handle.
+# time of its last probe, that probe's result). The last field is None if the leader has
+# no result to handle.
 Returned = tuple[int, float, ProbeResult | None]
 
 # Numbers for standing orders. A worker may outlive a term of leadership, so no number
@@ -73,8 +73,8 @@ class Workers(Prober, Protocol):
     """
 
     standing: StandingOrders | None
-    # While the workers run this many probes in total, they start no probe for a
-    # standing order.
+    # The workers start no probe for a standing order as long as they are running this
+    # many probes in total.
     room: int
 
     @property
@@ -130,9 +130,9 @@ class StandingOrders:
         self._owner, self._scheduler = owner, scheduler
         self._workers, self._clock = workers, clock
         self._given: dict[int, _Given] = {}
-        # The numbers of the standing orders that the workers have dropped, and the time
-        # since which the oldest of their checks has been waiting to return to the
-        # scheduler.
+        # The numbers of the standing orders that the workers have dropped. Their checks
+        # wait to return to the scheduler, and ``_ended_s`` is when the oldest check
+        # began to wait.
         self._ended: list[int] = []
         self._ended_s = inf
         self._has_ended = asyncio.Event()
@@ -155,7 +155,7 @@ class StandingOrders:
 
     @property
     def lag_s(self) -> float:
-        """How long checks have been neither with a worker nor in the scheduler."""
+        """How long checks have waited to return from a worker to the scheduler."""
         return max(0.0, self._clock.now_s() - self._ended_s)
 
     def limit(self, max_at_once: int) -> None:

@@ -1,8 +1,8 @@
 """Judges one check: what a probe's result means, and when the next probe is due.
 
 This module does no I/O. The catalog is the source of truth for the status (``follow``).
-A judgement only says what should be proposed, and repeats that after each probe until
-the catalog shows the new status. So a lost proposal needs no special handling.
+A judgement only says what should be proposed, and repeats that advice after each probe
+until the catalog shows the new status. So a lost proposal needs no special handling.
 
     starting, healthy --`failures` failed in a row--> SUSPECT (second opinion)
     unhealthy --failed, every 300 s--> SUSPECT: the other replicas may reach it
@@ -13,10 +13,11 @@ Time from the start of one probe to the start of the next:
 
     new registration             1 s until the first success, for at most a minute
     new container                1 s while it may still start
-    healthy, unreachable         1 s for the rest of `failures`, as they fail at once
-    otherwise failed or passed   the interval
+    healthy, but unreachable     1 s until `failures` is reached: such probes end fast
+    any other failure or pass    the interval
     unhealthy                    1, 2, 4 ... s up to the interval
-    passed, but not yet enough   1 s; held as flapping: 1, 1, 2, 4 ... s
+    fewer than `successes`       1 s after each pass
+    passed, held as flapping     1, 1, 2, 4 ... s
 
 A strict check (``Plan.is_strict``) gets none of these shorter delays, and is never held
 as flapping, because its client has asked for an exact interval and thresholds. Such a
@@ -49,8 +50,9 @@ SOON_S = 1.0
 # A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
 INCONCLUSIVE_RETRY_S = 10.0
-# The usual time that a second opinion takes, in addition to the probes' timeout. The
-# length of a lease allows ``check_plan.OPINIONS_S`` for this.
+# The usual time that a second opinion takes, in addition to the probes' timeout. When
+# the length of a lease is calculated, ``check_plan.OPINIONS_S`` is allowed for this
+# step.
 ANSWERED_S = 2.0
 # How often the other replicas are asked about an unhealthy instance. The instance may
 # have recovered, with only the leader unable to reach it.
@@ -115,8 +117,9 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     _plan: Plan
     status: Status
-    # When this leader took over, if the check existed before that; else infinity. Such
-    # a check is probed at its normal interval from the start.
+    # If the check existed before this leader took over, the time of that takeover. Such
+    # a check is probed at its normal interval from the start. Infinity for newer
+    # checks.
     begun_s: float = math.inf
     is_expired: bool = False
     # Until this time, failed probes do not make a starting instance unhealthy.
@@ -142,7 +145,8 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     def __post_init__(self) -> None:
         plan = self._plan
         self._ask_after = plan.failures
-        # The former leader's last renewal of the lease is usually no older than this.
+        # Guess when the former leader last renewed the lease. That is usually no
+        # earlier than this.
         self._life_s = self.begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._backoff = math.ceil(math.log2(plan.interval_s / self.soon_s))
 
@@ -206,16 +210,17 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     def last_renewed(self, at_s: float) -> None:
         """Correct our guess of when the lease was last renewed, if ``at_s`` is earlier.
 
-        The last renewal is older than usual if the former leader's probes also failed.
+        The guess can be too recent if the check was already failing under the former
+        leader, whose probes then did not renew the lease.
         """
         self._life_s = min(self._life_s, at_s)
 
     def others_disagreed(self, now_s: float) -> None:
         """Record that the other replicas reached the instance.
 
-        They are asked again once the failure threshold has been reached once more. If
-        the lease would end before that, they are asked earlier, since their answer is
-        what renews it.
+        They are asked again after another full series of failed probes. If the lease
+        would end before that, they are asked earlier, since their answer is what renews
+        the lease.
         """
         self._ask_after = self.failures + self._plan.failures
         self._asked_s = self._life_s = now_s
@@ -236,7 +241,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     @property
     def must_wait(self) -> bool:
-        """True if a strict check has not yet reached its threshold for a change.
+        """True if a strict check's results do not call for a new status yet.
 
         A strict check has an exact interval and thresholds: see ``Plan.is_strict``.
         """

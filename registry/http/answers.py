@@ -23,7 +23,7 @@ AGE_HEADER = "X-Registry-Age-Ms"
 STALE_HEADER = "X-Registry-Stale"
 # The route label in the metrics for requests to unknown paths.
 UNMATCHED = "unmatched"
-# A body above this size is sent in pieces, to avoid copying them into one buffer.
+# A body above this size is sent in pieces, to avoid copying the pieces into one buffer.
 JOINED_BYTES = 256 * 1024
 # A streamed response keeps old data in memory. So a client is disconnected if it takes
 # longer than this to read the response.
@@ -209,7 +209,7 @@ def struct_response(
 def fast_struct_response(
     answer: msgspec.Struct, headers: dict[str, str] | None = None
 ) -> web.Response:
-    """Like ``struct_response``, but only for a response without users' metadata."""
+    """Like ``struct_response``, but faster. The body must have no user metadata."""
     return json_response(msgspec.json.encode(answer), headers)
 
 

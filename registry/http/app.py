@@ -28,8 +28,8 @@ from registry.support.names.member_list import MEMBERS_HEADER
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 # Consul's clients expect status 500 for some of their own mistakes. This key holds the
-# status that the metrics count instead, so that 5xx there always means that the
-# registry has failed.
+# status that the metrics count instead, so that a 5xx in the metrics always means that
+# the registry has failed.
 COUNTED_STATUS = web.RequestKey("counted_status", int)
 
 

@@ -56,7 +56,8 @@ def origin_in(headers: Mapping[str, str]) -> str | None:
 
 def client_of(request: Request) -> Client | None:
     """Return the caller's declared name, token name and address; None for observers."""
-    if type(request) is PlainRequest:  # Its headers were read when they were parsed.
+    # The fast path has already extracted these values.
+    if type(request) is PlainRequest:
         head = request.sent.head
         said = head.said
         address = request.protocol.remote if head.origin is None else head.origin

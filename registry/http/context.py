@@ -29,10 +29,10 @@ from registry.replication.context import ReplicaContext
 from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
-# The shorter deadline of a read of keys, once the leader has been silent for longer
-# than the normal request deadline. `consul lock` kills its child only after four failed
-# reads. If each read took the normal deadline, the session could expire first. With no
-# wait at all, Patroni would retry in a tight loop.
+# A read of keys gets this shorter deadline if the leader has already been silent for
+# longer than the normal request deadline. `consul lock` kills its child process only
+# after four failed reads. If each read took the normal deadline, its session could
+# expire before that. With no wait at all, Patroni would retry in a tight loop.
 PARTITIONED_WAIT_S = 1.0
 
 

@@ -10,8 +10,8 @@ from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200
 
-# What one counted item, such as a connection, is used for: for example a watched
-# service. If that is unknown, the address of its client.
+# What one counted item, such as a connection, is used for. An example is the service
+# that it watches. If the use is unknown, this holds the client's address instead.
 Filler = tuple[FillerKind, str]
 
 

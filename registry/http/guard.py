@@ -89,12 +89,15 @@ class Guard:
                 is_logged = False
             elif grant is not None:
                 client = grant.name
-                # A woken query was counted before it waited.
+                # A woken query already counted towards the rate limit before it began
+                # to wait.
                 if WAS_HELD not in request:
                     self._check_rate(grant)
             again = partial(self._judge_again, rule, why, caller, token)
             await self._judge(request, rule, Judged(grant, gate, tokens, again))
-            while True:  # Repeat a read if its permissions changed while it waited.
+            # Repeat a read if the client's permissions changed while the read was
+            # waiting.
+            while True:
                 try:
                     answer = await handler(request)
                 except RegistryError:
@@ -154,14 +157,18 @@ class Guard:
         caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
-        """Like ``Gate.admit_optional``, but also check web pages and woken queries."""
+        """Like ``Gate.admit_optional``, but refuse two more kinds of request.
+
+        These are requests from foreign web pages, and blocking queries whose client has
+        lost its permission while waiting.
+        """
         gate = self._context.gate
         grant = gate.admit_optional(caller, token, permission)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:
                 # The client lost its permission during a blocking query. Raise an
-                # error, because it would take "not found" to mean that the key was
-                # deleted.
+                # error, because the client would take "not found" to mean that the key
+                # was deleted.
                 gate.admit(caller, token)
                 raise NotPermitted(
                     f"the client {former.name!r} has lost its {permission}"
@@ -185,7 +192,7 @@ class Guard:
             )
 
     async def _judge(self, request: Request, rule: Rule, judged: Judged) -> None:
-        """Raise like ``demand`` unless the client may send this request."""
+        """Raise the same errors as ``demand`` if the request is not permitted."""
         assert rule.permission is not None
         request[JUDGED], grant = judged, judged.grant
         if grant is None:  # Tokens are off, and the client is on another machine.
@@ -193,8 +200,8 @@ class Guard:
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # The only by-id rules with ``is_local`` are those of drains, and a
-                # drain applies to an address.
+                # Here ``is_local`` means that the request is about a drain, as no other
+                # by-id rule sets it. A drain applies to an address.
                 service_id = await _meant(
                     self._context,
                     request,
@@ -215,8 +222,8 @@ class Guard:
     async def _name_of(self, service_id: str) -> str:
         """Return the service of a registration.
 
-        An id may be unknown only because this replica is behind, so it first catches up
-        with the log. Raises UnknownServiceId.
+        An id may be unknown only because this replica is behind, so the replica catches
+        up with the log before it gives up. Raises UnknownServiceId.
         """
         name = self._context.discovery.name_of(service_id)
         if name is None:
@@ -230,7 +237,7 @@ class Guard:
 async def full_id(context: ServerContext, request: Request) -> ServiceId:
     """Return the full id of the registration in the path, resolving a short id.
 
-    Raises AmbiguousId, or like ``ServerContext.reach``.
+    Raises AmbiguousId, or any error that ``ServerContext.reach`` raises.
     """
     if JUDGED in request:
         return ServiceId(request[JUDGED].service_id)
@@ -261,8 +268,8 @@ async def _meant(
         # Catch up first: a replica that is behind may not know all registrations that
         # the short id matches.
         await context.reach(CONSISTENT)
-    # If the client may only see the registration, resolve the id anyway, so that the
-    # refusal names the missing permission.
+    # If the client may see the registration but not change it, resolve the id anyway,
+    # so that the refusal names the missing permission.
     found = await meant(partial(covers, permission))
     return found or await meant(partial(covers, Permission.DISCOVER)) or sent
 
@@ -325,12 +332,15 @@ def permit(request: Request, permission: Permission, *services: str) -> None:
 
 
 def permit_found(request: Request, permission: Permission, *services: str) -> None:
-    """Like ``permit``, for services from the catalog that a refusal must not reveal."""
+    """Like ``permit``, but a refusal does not reveal the services' names.
+
+    Use this for services that were found in the catalog.
+    """
     demand_for_found(judged_grant(request), permission, *services)
 
 
 def may(request: Request, permission: Permission, service: str) -> bool:
-    """Return True if the client may do this, for responses that depend on it."""
+    """True if the client has this permission, for handlers that adapt a response."""
     grant = judged_grant(request)
     return grant is None or grant.allows(permission, service)
 
@@ -376,7 +386,7 @@ def judged_service(request: Request) -> str:
 
 
 def origin_of(request: Request) -> str:
-    """Return the client's own address; empty behind a proxy, and for a probe."""
+    """Return the client's address, or "" for a proxied request or a probe."""
     return "" if is_forwarded(request) else request.remote or ""
 
 

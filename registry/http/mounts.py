@@ -2,8 +2,9 @@
 
 A protocol owns all paths under its prefix, and our own API owns the rest. All requests
 pass the same queues, guard, audit log and metrics. The owner decides where a request
-carries its token, and how errors look. A foreign protocol must not call ``warn`` if it
-responds with a JSON object, because the object would get the field ``warnings``.
+carries its token, and how errors look. A protocol other than our own must not call
+``warn`` if it responds with a JSON object, because that would add the field
+``warnings`` to the object.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -35,7 +36,7 @@ class Route:
     handler: RouteHandler
     rule: Rule
     priority: Priority = Priority.FIRST
-    # True if a GET answers HEAD, too.
+    # True if a GET route also answers HEAD requests.
     allows_head: bool = True
     # True if the fast path may handle plain requests without aiohttp. The response must
     # not be an aiohttp stream.
@@ -80,13 +81,13 @@ class Mount:
     # Returns the response for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
     # Returns True if `GET /refusals` and `GET /why` may show the refusal of this
-    # request. Their readers need only permissions for services, so they must not see
-    # other requests.
+    # request. A client needs only permissions for services to read these paths, so it
+    # must not see requests about anything else there.
     is_about_services: Callable[[Request], bool] = lambda _: True
     # Called when this replica stops, to end the requests that wait for changes.
     end_watches: Callable[[], None] = lambda: None
-    # A request passes these three hooks in this order. The last must refuse unknown
-    # paths.
+    # A request passes these three hooks in this order. ``before_handler`` must refuse
+    # unknown paths.
     before_routing: Callable[[web.BaseRequest], web.BaseRequest] = lambda sent: sent
     before_guard: Middleware = _pass_on
     before_handler: Middleware = _refuse_unknown_paths
@@ -108,7 +109,8 @@ class Mounts:
 
     def owner(self, request: web.BaseRequest) -> Mount:
         """Return the protocol that a request is for."""
-        path = request.rel_url.path_safe  # The router matches the same form.
+        # aiohttp's router also matches routes against ``path_safe``.
+        path = request.rel_url.path_safe
         for mount in self._prefixed:
             if path.startswith(mount.prefix):
                 return mount

@@ -107,7 +107,7 @@ def from_http(error: web.HTTPException) -> RegistryError:
 
 
 def from_status(status: int, detail: str) -> RegistryError:
-    """Return the error for an HTTP status without an error class of its own."""
+    """Return the error for an HTTP status that has no error class of its own."""
     if status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
         return InternalError(_new_error_id())
     error = MalformedRequest(detail) if status == 400 else BadRequest(detail)
@@ -123,7 +123,7 @@ def body_too_large() -> BodyTooLarge:
 def unexpected(exc: BaseException | None, method: str, path: str) -> InternalError:
     """Log an unexpected exception with its traceback; return the client's error."""
     error = InternalError(_new_error_id())
-    # Other protocols put tokens in the query, so do not log it.
+    # Other protocols put tokens in the query, so do not log such a query.
     if "token" in unquote(path).partition("?")[2]:
         path = path.partition("?")[0]
     _log.error(

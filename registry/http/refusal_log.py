@@ -28,7 +28,8 @@ _READS = frozenset(("GET", "HEAD", "OPTIONS"))
 _HEARTBEAT = "/heartbeat/{service_id}"
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
 FREQUENT = (Unauthenticated, KeysMissing, TokenUnconfirmed, Overloaded)
-# At most one new warning is logged per this interval. The others are only stored.
+# The shortest time between two new warnings in the log. The warnings in between are
+# only stored.
 LOGGED_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger()

@@ -340,8 +340,8 @@ class ApiServer:
     def begin_stop(self) -> None:
         """Announce the end of each connection in its next response.
 
-        New connections are still accepted. This is cheap, so that leadership can be
-        transferred at the same time.
+        New connections are still accepted. This call is cheap, so it does not delay a
+        concurrent transfer of leadership.
         """
         if self._listener is None or self._stopping_since_s is not None:
             return

@@ -1,8 +1,8 @@
 """Clients that wait for changes: streams and blocking queries.
 
 Each holds a connection for minutes, so they get only a share of all connections. The
-others stay free for registrations, heartbeats and ordinary reads. At the limit, the
-heaviest user is refused first (``budgets.fair_share``).
+other connections stay free for registrations, heartbeats and ordinary reads. At the
+limit, the heaviest user is refused first (``budgets.fair_share``).
 """
 
 import asyncio
@@ -44,9 +44,9 @@ MEMORY_SHARE = 0.95
 # Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If it is
 # running out, the heaviest user's streams are ended for the next SHED_FOR_S.
 MEASURE_EACH_BYTES, SHED_FOR_S = 1024**2, 0.5
-# If at least CROWD clients wait for a lock, one is woken first, and the others after
-# HEAD_START_S. If only two wait, both are woken at once, because one of them may be the
-# lock's holder.
+# If at least CROWD clients wait for a lock, one client is woken first, and the others
+# HEAD_START_S later. If only two wait, both are woken at once, because one of them may
+# be the lock's holder.
 CROWD, HEAD_START_S = 3, 0.025
 # Token changes are detected by polling, as another thread reads the tokens file.
 CHECK_TOKENS_S = 0.1
@@ -107,8 +107,8 @@ class Watchers:
         """The current limit on watchers.
 
         Low memory never pushes the limit below the current number of watchers. That way
-        only the heaviest user is refused, and closing that user's connections makes
-        room for the others.
+        only the user with the most watchers is refused, and closing that user's
+        connections makes room for the others.
         """
         if self.fitting is None:
             return self.max_count
@@ -163,7 +163,7 @@ class Watchers:
             del self._admitted[id(request)]
 
     def lookups(self) -> Iterator[Seen]:
-        """Yield what the waiting callers watch. The consumer may pause in between."""
+        """Yield the lookups of the waiting callers. You may pause between items."""
         for request, _ in self._waiting():
             if ASKED in request:
                 yield from seen_in(*request[ASKED])
@@ -201,7 +201,8 @@ class Watchers:
 
         Before returning, the request also waits in the queue of woken queries.
         ``waiting`` is cancelled if the client disconnects, or its permissions change;
-        the result is then None. Raises TooManyWatchers, or like ``judge_again``.
+        the result is then None. Raises TooManyWatchers, or any error that
+        ``judge_again`` raises.
         """
         try:
             with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
@@ -216,7 +217,7 @@ class Watchers:
     def park(self, request: Request, held: Held, wake: Wake) -> Callable[[], None]:
         """Call ``wake`` when a request must be handled again. Raises TooManyWatchers.
 
-        Return a function that ends the wait without that call.
+        Return a function that ends the wait without calling ``wake``.
         """
         watcher = self._admit(request)
         key, now_s = held.key, self._loop.time()
@@ -234,7 +235,7 @@ class Watchers:
         return partial(self._remove, key, wake)
 
     async def sit_out(self, request: web.Request, held: Held) -> None:
-        """Like ``park``, for aiohttp. It is cancelled if the client disconnects."""
+        """Like ``park``, for aiohttp. A disconnect cancels the calling task."""
         connection, woken = cast(ApiProtocol, request.protocol), asyncio.Event()
         leave = self.park(request, held, woken.set)
         lost = CancelWhenLost(cast(asyncio.Task[None], asyncio.current_task()))
@@ -246,7 +247,7 @@ class Watchers:
         await wait_for_turn(self._queue, connection)
 
     def close(self) -> None:
-        """End the wait of all parked requests, as this replica stops."""
+        """End the wait of all parked requests, because this replica is stopping."""
         self._is_closed = True
         for key, parked in list(self._parked.items()):
             for wake in list(parked.requests):
@@ -265,9 +266,9 @@ class Watchers:
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
         """Wake one request before the others, which race it for the same lock.
 
-        The others would only slow it down. When they are woken, they mostly find the
-        lock taken, and do not try. The first request is chosen at random, so that no
-        client always loses.
+        The other requests would only slow the first one down. When they are woken
+        later, they mostly find the lock taken, and do not try to acquire it. The first
+        request is chosen at random, so that no client always loses.
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:

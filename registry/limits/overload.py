@@ -39,7 +39,7 @@ class Overload:
         self._total_s = 0.0
 
     async def run(self) -> None:
-        """Look at the loop and the queues, until cancelled."""
+        """Watch the event loop and the queues for overload, until cancelled."""
         loop = asyncio.get_running_loop()
         was_slow, seen_s, began_s = False, -inf, 0.0
         while True:

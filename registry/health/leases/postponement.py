@@ -1,11 +1,11 @@
 """Stops lease time while a voter or a read replica is overloaded, but not for long.
 
-An overloaded replica may be unable to accept its clients' renewals, so that time must
-not count against their leases (invariant I4 in docs/internals/architecture.md). But
-dead instances stay listed meanwhile, and one throttled follower or one noisy client
-must not hide an outage. So the total time of these stops is limited. Each replica
-decides for its own lease clock, from the health reports that the others send each
-second.
+An overloaded replica may be unable to accept its clients' renewals, so the time of the
+overload must not count against their leases (invariant I4 in
+docs/internals/architecture.md). But dead instances stay listed meanwhile, and one
+throttled follower or one noisy client must not hide an outage. So the total time of
+these stops is limited. Each replica decides for its own lease clock, from the health
+reports that the others send each second.
 """
 
 from collections import deque
@@ -41,7 +41,7 @@ class Postponement:
         )
 
     def takes(self, view: ClusterView, now_s: float, span_s: float) -> bool:
-        """Return True if the span that ends now must not count as lease time."""
+        """True if the last ``span_s`` seconds must not count as lease time."""
         while self._stops and self._stops[0][0] < now_s - WINDOW_S:
             self._spent_s -= self._stops.popleft()[1]
         if self._spent_s + span_s > MOST_S or not self._is_wanted(view):

@@ -1,7 +1,8 @@
 """A leader task that deletes historical records early if they use too much memory.
 
-The kind of record that uses the most memory loses its oldest records. So when a client
-causes churn, the records that it produced itself are deleted first.
+It picks the kind of record that uses the most memory, and deletes the oldest records of
+that kind. So when a client causes churn, the records that it produced itself are
+deleted first.
 """
 
 import asyncio

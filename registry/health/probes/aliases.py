@@ -30,8 +30,8 @@ class Aliases:
     """Remembers the checks that pass only under the host name that is tried second."""
 
     def __init__(self) -> None:
-        # Maps each such check to the time until which it tries the two names in reverse
-        # order. The oldest entry comes first.
+        # Maps each of these checks to a deadline. Until then, the check tries its two
+        # host names in reverse order. The oldest entry comes first.
         self._until_s = BoundedMap[tuple[str, int, str], float](MAX_REMEMBERED)
 
     def in_order(self, target: ProbeTarget, now_s: float) -> tuple[str, ...]:
@@ -53,8 +53,8 @@ def may_try_again(
 ) -> bool:
     """True if a failed probe should be retried under the other host name.
 
-    That requires that the other name might pass, and that the request cannot take
-    effect twice.
+    There must be a chance of passing under the other name, and no risk that the request
+    takes effect twice.
     """
     if first.passed or first.is_inconclusive:
         return False

@@ -29,8 +29,8 @@ MARGIN_S = 0.05
 MAX_UNREADABLE_SHARE = 0.1
 
 _CHARSET = re.compile(r';\s*charset\s*=\s*"?([\w-]+)', re.IGNORECASE)
-# The charsets that we decode; any other charset is read as UTF-8. Python has codecs
-# that a checked server should not be able to choose.
+# The charsets that we decode; any other charset is read as UTF-8. The list is fixed
+# because a checked server should not be able to choose among all of Python's codecs.
 _CHARSETS = {
     "iso-8859-1": "cp1252",
     "latin1": "cp1252",

@@ -23,8 +23,9 @@ from registry.health.probes.tls import bad_certificate
 
 # The most bytes that one ``read`` returns.
 SLICE_BYTES = 16 * 1024
-# The most pending TLS handshakes of one prober that keep their state, which takes 45 kB
-# each. Beyond that, the oldest handshake loses its state: see ``shake_hands``.
+# One prober keeps the TLS state of at most this many pending handshakes, since each
+# state takes 45 kB. Beyond that, the oldest handshake loses its state: see
+# ``shake_hands``.
 MAX_HANDSHAKES = 1024
 # If a host name has several addresses, the next address is tried after this time
 # without a connection (RFC 8305).
@@ -246,7 +247,8 @@ async def connect_to_any(addresses: Sequence[str], port: int) -> Connection:
 def _has_route(address: str, port: int) -> bool:
     """True if the address is routable. This sends no packet.
 
-    For a routable address, EADDRNOTAVAIL means that no local port is free.
+    If a connection to a routable address fails with EADDRNOTAVAIL, that means that no
+    local port is free.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as trial:

@@ -1,9 +1,10 @@
 """grpc: asks `grpc.health.v1.Health/Check` for a service. SERVING passes.
 
-The library (the extra [grpc]) is imported with the first probe. It is given one address
-that we have already resolved, checked against the network rules, and connected to. So
-its own resolver, proxies and retries are not used, and its vague "unavailable" can only
-mean that the target is not a gRPC server. Each probe has its own channel.
+The gRPC library (the extra [grpc]) is imported with the first probe. We first resolve
+the host, apply the network rules, and connect to it ourselves. The library then gets
+that one address. So its own resolver, proxies and retries are not used, and its vague
+"unavailable" can only mean that the target is not a gRPC server. Each probe has its own
+channel.
 
 With TLS, our own first connection makes a handshake, with the same settings and error
 texts as other checks. The library is then told to trust exactly the certificate that

@@ -1,4 +1,4 @@
-"""http: GET a path of the instance. A 2xx passes, or the one status that is expected.
+"""The http probe: GET a path. It passes on the expected status, by default any 2xx.
 
 The client supports no proxies, cookies or decompression. A named check chooses its own
 method, headers and body (`http_request.py`). It is judged only by the response status,
@@ -16,8 +16,8 @@ sent on a new connection, and only a failure of the new connection counts:
       +--a response after all (a slow target)--> its result <---+
 
 A request that may change something must never be sent twice, so it always gets a new
-connection. A check whose URL said localhost is sent to the instance under that name
-(`aliases.py`).
+connection. If a check's URL named localhost, the request goes to the instance with that
+host name (`aliases.py`).
 
 Programs trust requests that arrive on loopback. So a check that was registered from
 another machine sends only a GET or HEAD without a body to a loopback address.
@@ -84,7 +84,7 @@ class _NoAnswer(Exception):
 
 
 class HttpProbe:
-    """Probes over HTTP, trying the check's alias and its address in turn."""
+    """Probes over HTTP. As the host name, it tries the check's alias and address."""
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools
@@ -145,8 +145,8 @@ class _Visit:
             if not request.may_be_repeated and request in asked:
                 return failed(f"{status} to the same address")
             if request.host != asked[-1].host:
-                # Resolve here, so that the cause for a denied or unknown host does not
-                # name the redirect.
+                # Resolve the new host first. If it is denied or unknown, the probe then
+                # fails with a cause that does not mention the redirect.
                 await self._tools.resolver.addresses(request.host)
                 self._tools.resolver.note_redirect(request.host)
             if len(asked) > max_redirects:

@@ -23,8 +23,8 @@ MAX_USES = 5
 CLOSED_AT_ONCE = 20
 
 # The key under which connections are pooled: host, port, and for TLS the context and
-# the server name. With the last two, a connection is never reused by a check with
-# different verification settings.
+# the server name. Because the key includes these TLS settings, a connection is never
+# reused by a check with different verification settings.
 Peer = tuple[str, int, ssl.SSLContext | None, str]
 
 

@@ -35,8 +35,8 @@ from registry.health.probes.causes import (
 # The size of the LRU cache of names. Each instance may have its own name.
 MAX_NAMES = 100_000
 MAX_OF_REDIRECTS = 1_024
-# The most concurrent lookups of new names, and of names whose last lookup got an
-# answer. Further lookups are queued.
+# The limit on concurrent lookups. It applies to new names, and to names whose last
+# lookup got an answer. Further lookups are queued.
 MAX_LOOKUPS = 384
 # A separate limit on concurrent lookups of names whose last lookup got no answer, so
 # that a dead name server cannot block the other lookups.
@@ -56,7 +56,8 @@ STALE_KEPT_S = 300.0
 STALE_AFTER_S = 0.3
 LOOKUP_LIMIT_S = 4.5
 # The least time between two replacements of the c-ares channel (its resolver instance).
-# ``expire`` can cause a replacement, and each channel starts a thread.
+# The limit is needed because any call of ``expire`` can cause a replacement, and each
+# new channel starts a thread.
 RENEW_EVERY_S = 2.0
 _TRY_S = 1.0
 _TRIES = 2
@@ -102,8 +103,8 @@ class Resolver:
         self._now_s = now_s
         self._max_names = max_names
         # This resolver has no name servers, so it reads only the hosts file and answers
-        # at once. `lookups="f"` is not safe: pycares 5.2 frees that string before
-        # c-ares reads it.
+        # at once. The option `lookups="f"` would do the same, but is not safe: pycares
+        # 5.2 frees that string before c-ares reads it.
         self._hosts = aiodns.DNSResolver()
         self._hosts.nameservers = []
         self._nameservers = list(nameservers) or None

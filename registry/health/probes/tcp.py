@@ -61,8 +61,8 @@ async def _connect_in_turn(
     try:
         return await _connect_to_listener(addresses[-1], target.port)
     except NotReached as error:
-        # If we could not try an earlier address through our own fault, report that
-        # fault. The instance may listen at that address, so the probe is inconclusive.
+        # If a local error kept us from trying an earlier address, report that error.
+        # The instance may listen at that address, so the probe is inconclusive.
         raise NotReached(own_fault or error.cause) from None
 
 

@@ -9,7 +9,7 @@ from registry.support.outbound import client_tls
 
 @cache
 def unverified() -> ssl.SSLContext:
-    """Return the settings that accept any certificate. Callers must not change them."""
+    """Return the TLS context that accepts any certificate. Do not modify it."""
     return client_tls.unverified()
 
 

@@ -106,7 +106,7 @@ class Trials:
             was_busy = time.thread_time() - began_cpu_s >= BUSY_S
             tried.may_repeat = was_busy and tried.trials < MAX_SPOILT
 
-        # The second request continues after this timeout, because a broken pipe can
+        # This timeout does not abort the second request, because a broken pipe can
         # crash a simple server.
         timer = asyncio.get_running_loop().call_later(TRIAL_S, give_up)
         is_proven = False

@@ -47,7 +47,7 @@ class Backlog:
         return 0.0 if first is None else self._loop.time() - first[0]
 
     def add(self, number: int, work: int, probing: Probing) -> None:
-        """Queue ``probing``. It uses ``work`` units of its burst's size."""
+        """Queue a probe, which counts as ``work`` units towards a burst's size."""
         now_s = self._loop.time()
         self._waiting[number] = now_s, work, probing
         if not self._is_starting:

@@ -6,8 +6,8 @@
    replica's event loop.
 3. The number of workers rises only after the load has been high for ``RISE_S``, so a
    short burst starts no worker. It rises from zero at once if the load is above
-   ``URGENT_CORES``, as on a new leader. It falls once, for ``FALL_S``, fewer workers
-   could have handled even ``HEADROOM`` times the load.
+   ``URGENT_CORES``, as on a new leader. It falls only if, throughout the last
+   ``FALL_S``, fewer workers could have handled even ``HEADROOM`` times the load.
 4. A fixed number in the settings replaces rules 1 and 2, as long as there are any
    probes.
 5. Memory overrides all other rules. A worker starts only if the spare memory is twice a
@@ -32,7 +32,8 @@ class WorkerCount:
     def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
         self._setting = setting
         self._most = min(MAX_WORKERS, max(0, int(cores) - 1))
-        # The number of workers that the load calls for, ignoring memory (rule 5).
+        # The number of workers that the load calls for, ignoring memory (see rule 5 in
+        # the module's docstring).
         self.for_load = 0
         self._too_few_since_s = self._too_many_since_s = inf
         self._short_at_s = -inf

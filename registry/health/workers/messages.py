@@ -29,7 +29,7 @@ class Instructions(msgspec.Struct, gc=False):
 
 
 class Progress(msgspec.Struct, gc=False):
-    """What has happened since the last report to the checks that a worker repeats."""
+    """News about the checks that a worker repeats, since its last report."""
 
     passes: list[Pass] = []
     returned: list[Returned] = []

@@ -40,8 +40,8 @@ FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
 WARN_EACH_S = 3_600.0
 # Checks are delegated to workers only while this much memory is spare. Each delegated
-# check takes 1 kB in its worker, and the workers themselves and probes in flight need
-# the memory more.
+# check takes 1 kB in its worker. When memory is short, it is better spent on the
+# workers themselves and on probes in flight.
 SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
 # The leader's own probes cannot be timed, as their steps mix with all its other work.
@@ -168,7 +168,7 @@ class WorkerPool:
             worker.retire()
 
     def pids(self) -> list[int]:
-        """Return the workers' process ids, including those that start or stop."""
+        """Return the process ids of all workers, even starting or stopping ones."""
         return [worker.pid for worker in self._workers if worker.pid]
 
     def limit_memory(self, spare_bytes: float, max_kept_tls: int) -> None:

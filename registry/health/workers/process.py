@@ -51,7 +51,7 @@ log = structlog.get_logger()
 
 
 class Program(NamedTuple):
-    """How to start a worker. Its stdin is a socket, which gets ``setup`` first."""
+    """How to start a worker. ``setup`` is sent first on its stdin, a socket."""
 
     command: list[str]
     environment: dict[str, str]
@@ -101,7 +101,10 @@ class WorkerProcess:
         self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
-        """Send a probe to the worker. One message per loop iteration carries all."""
+        """Queue a probe for the worker.
+
+        All probes of one iteration of the event loop are sent in one message.
+        """
         self._send_soon()
         answer = self._loop.create_future()
         self._unsent.append((number, target))
@@ -109,12 +112,12 @@ class WorkerProcess:
         return answer
 
     def instructions(self) -> Instructions:
-        """Return the next message's changes to repeated checks, for editing."""
+        """Return the next message's instructions, for the caller to add to."""
         self._send_soon()
         return self._instructions
 
     def end_orders(self) -> None:
-        """Make the worker stop repeating all checks, including any not yet sent."""
+        """Make the worker stop repeating checks, and discard unsent instructions."""
         self._instructions = Instructions(ends_all=True)
         self._send_soon()
 

@@ -58,7 +58,7 @@ class Repeater:
         self._progress = Progress()
 
     def follow(self, instructions: Instructions) -> None:
-        """Take a message from the leader."""
+        """Apply the leader's instructions."""
         self._room, self._heard_s = instructions.room, self._clock.now_s()
         if instructions.ends_all:
             self._orders.clear()

@@ -1,4 +1,4 @@
-"""Inside a worker process: makes the probes that the leader orders, and reports."""
+"""The worker process: it runs the leader's probes, and reports their results."""
 
 import asyncio
 import time

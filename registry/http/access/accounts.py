@@ -31,8 +31,9 @@ _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # Matches only the hosts that a Content-Security-Policy can express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
-# Patterns in which the namespace can be told apart from the rest of a service name: it
-# is next to one of . _ : ~, and no namespace contains these characters.
+# Patterns in which the namespace can be told apart from the rest of a service name. In
+# them, the namespace is set off by one of the characters `._:~`, which no namespace
+# contains.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
@@ -208,7 +209,7 @@ class AccountIndex[T]:
 
 
 def is_confined(pattern: str) -> bool:
-    """True if the pattern never expands to one service for two different namespaces.
+    """True if two namespaces can never get the same service name from a pattern.
 
     ``{namespace}-{name}`` is not confined: it expands to a-b-c for both a-b/c and
     a/b-c.

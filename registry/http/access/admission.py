@@ -8,11 +8,12 @@
    with a leader.
 3. After a restart, only a leader can confirm that the last log entries are committed.
    If those entries change a token, this replica may have enforced that change before
-   the restart. So it does not accept the cluster's tokens until it has applied those
-   entries again, nor while it refills an empty disk.
-4. A request to the key-value store waits for a leader instead of failing at once, as it
-   would with a token from the tokens file. Its client has no other replica to try, and
-   Spring treats every 5xx response as an empty folder.
+   the restart, and must not undo it. So it accepts none of the cluster's tokens until
+   it has applied those entries again. It also accepts none while it refills an empty
+   disk.
+4. A request to the key-value store does not fail at once. It waits for a leader, just
+   like a request with a token from the tokens file. Its client has no other replica to
+   try, and Spring treats every 5xx response as an empty folder.
 """
 
 import asyncio
@@ -80,7 +81,7 @@ class Admission:
                 if not self._may_be_new(caller, authorization):
                     return grant
                 # A known client may just have been given the permission, so try to
-                # catch up. If that fails, treat it as a client without the permission,
+                # catch up. If that fails, assume that the client lacks the permission,
                 # and do not wait for a leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
@@ -101,7 +102,10 @@ class Admission:
         return admit(caller, authorization)
 
     def _trusts(self, grant: Grant, *, is_read: bool) -> bool:
-        """True if the grant may be used without catching up (rules 2 and 3 above)."""
+        """True if the grant may be used without catching up.
+
+        See rules 2 and 3 in the module's docstring.
+        """
         if self._has_caught_up or not grant.is_of_cluster:
             return True
         if (view := self._context.view()).caught_up:
@@ -116,7 +120,7 @@ class Admission:
         return self._has_replayed
 
     def _may_be_new(self, caller: ConnectionPeer, authorization: str | None) -> bool:
-        """True if an entry that is not applied here yet could admit this client."""
+        """True if a token that is not applied here yet could admit this client."""
         file, catalog = self._gate.tokens, self._context.catalog
         token = token_of(authorization or "")
         digest = digest_of(token)
@@ -129,9 +133,9 @@ class Admission:
             return False
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
-        # Every member applies ``UNMARKED_ANNOUNCED`` before a token without the cluster
-        # prefix is added. But this member may have lost its disk, and with it that
-        # mark.
+        # Every member applies the mark ``UNMARKED_ANNOUNCED`` before a token without
+        # the cluster prefix is added. So a missing mark normally means that there is no
+        # such token. But this member may have lost the mark together with its disk.
         view, rules = self._context.view(), catalog.rules
         if view.caught_up or not file.allows_cluster_tokens:
             return False

@@ -58,8 +58,7 @@ class Audit:
         self._kept = {kind: deque[Kept]() for kind in KINDS}
         self._kept_bytes = dict.fromkeys(KINDS, 0)
         self.started_ms = clock.wall_ms()
-        # For each kind of record, a time such that all later records are still in
-        # memory.
+        # For each kind of record: all records after this time are still in memory.
         self.complete_after_ms = dict.fromkeys(KINDS, self.started_ms)
 
     def done(
@@ -73,8 +72,8 @@ class Audit:
     ) -> None:
         """Record a failed request.
 
-        It is filed as a refusal. If its outcome is unknown, it may still take effect,
-        so it is filed under ``kind``.
+        The request is normally filed as a refusal. But a request whose outcome is
+        unknown may still take effect, so it is filed under ``kind``.
         """
         if code != OutcomeUnknown.code:
             kind = "refusal"
@@ -115,7 +114,10 @@ class Audit:
         )
 
     def _count(self, code: str) -> dict[str, int] | None:
-        """Count a refusal. Return extra fields for its line, or None to skip it."""
+        """Count a refusal.
+
+        Return extra fields for its log line, or None for no line.
+        """
         second = int(self._clock.now_s())
         if second != self._second:
             self._second = second

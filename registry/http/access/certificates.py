@@ -2,8 +2,8 @@
 
 The listener keeps one TLS context, which delegates each new connection to the most
 recently loaded context. The switch must happen before the handshake, because OpenSSL
-resumes TLS 1.2 sessions from the context that a connection begins with, and does not
-verify their certificates again.
+resumes TLS 1.2 sessions from the context that a connection begins with. It does not
+verify the certificate of a resumed session again.
 """
 
 import asyncio

@@ -4,8 +4,8 @@ A grant is built on first use, so loading a snapshot with many tokens does not s
 replica. If an entry in use changes or expires, the gate re-checks all clients.
 
 Imported tokens, certificates and accounts carry no prefix that marks them as the
-cluster's. A replica that was removed from the cluster before the first of these was
-added cannot know that they exist, and refuses them as unknown.
+cluster's. Suppose that a replica was removed from the cluster before any such entry was
+added. That replica cannot know that such entries exist, so it refuses them as unknown.
 """
 
 import asyncio

@@ -30,14 +30,15 @@ MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
 # The prefix of tokens made for the key-value store. If such a token is unknown, a
-# replica must refuse it, and not treat the client as one without key permissions.
+# replica must refuse the request. It must not simply treat the client as having no key
+# permissions.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
 # The prefix of tokens that the cluster stores. If such a token is unknown, the replica
 # may not have applied it yet.
 CLUSTER_PREFIX = f"{TOKEN_PREFIX}cluster_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
-# A script with an empty variable would write this digest, and every request without a
-# token would match it.
+# A script would write this digest if its token variable were empty. Every request
+# without a token would then match it.
 _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
 # A service's name, or a prefix of a name followed by a star.
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
@@ -182,7 +183,8 @@ def grant_for(
     """Return what a valid entry permits."""
     by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
-    # Reports can eject instances, so allow them only within an account's own namespace.
+    # Reports can eject instances. So by default, an account may report only on services
+    # in its own namespace.
     if of.report is None and of.is_for_strangers:
         report = tuple(filter(accounts.is_confined, report))
     services = {

@@ -4,8 +4,9 @@ Without a file of tokens, every client may register and read services. Only clie
 this machine may do more. With such a file, every client needs a token or a certificate,
 except on the socket in the data directory: the directory's permissions protect it.
 
-The cluster's tokens are valid only if there is also a tokens file. If both know a
-secret or a certificate, the file decides. An account gets the permissions of both.
+The cluster's tokens are valid only if there is also a tokens file. If a secret or a
+certificate is listed both in the file and in the cluster, the file's entry applies. An
+account gets the permissions from both places.
 """
 
 import base64
@@ -135,7 +136,7 @@ class Gate:
         return "open" if self.tokens is None else self.tokens.digest
 
     def admit(self, caller: ConnectionPeer, authorization: str | None) -> Grant | None:
-        """Return the client's grant, or None if it may only do what needs no token.
+        """Return the client's grant. None permits only what needs no token.
 
         Raises TokenRequired, UnknownToken or KeysMissing. This looks only at the
         replica's local state, so a new request must go through ``Admission``.
@@ -240,7 +241,7 @@ class Gate:
     def former(
         self, caller: ConnectionPeer, authorization: str | None
     ) -> FormerToken | None:
-        """Say why a refused client's token is no longer valid; None if it never was.
+        """Say why a refused token is no longer valid; None if it was never valid.
 
         The cluster keeps tombstones of its own tokens. The tokens file keeps none, so
         after a restart the names of its removed entries are unknown. Such an entry is
@@ -257,7 +258,8 @@ class Gate:
                 found = next(filter(None, ends), None)
                 return found or self.logins.former(token, tokens, now_s)
         identities = _identities(caller, token)
-        # With such a token, ``admit`` ignores the client's certificate.
+        # If the token has the cluster prefix, ``admit`` ignores the client's
+        # certificate.
         if token.startswith(CLUSTER_PREFIX):
             del identities[1:]
         for one in identities:
@@ -342,9 +344,10 @@ def _may_be_of_account(token: str, tokens: Tokens) -> bool:
 def demand(
     grant: Grant | None, permission: Permission, *services: str, is_local: bool = False
 ) -> None:
-    """Raise NotPermitted or LocalOnly unless this is permitted for all services.
+    """Raise NotPermitted or LocalOnly unless ``permission`` covers all ``services``.
 
-    With ``is_local``, a replica without tokens permits it only from its own machine.
+    With ``is_local``, a replica without tokens permits the request only from its own
+    machine.
     """
     if grant is None:
         if is_local:
@@ -420,7 +423,8 @@ def _missing(grant: Grant, permission: Permission, services: list[str]) -> str:
 
 def _line(grant: Grant, permission: Permission, missing: list[str]) -> str:
     present = () if EVERY in missing else grant.services.get(permission, ())
-    # The client is an account, and other accounts may share its entry.
+    # The client is an account, which may share its entry with other accounts. So advise
+    # a separate entry instead of a change to the shared one.
     if grant.expires_s is not None:
         whose = "for one of its groups" if grant.is_person else "of its own"
         return f"an entry {whose} with {permission} = [{toml_texts(missing)}]"

@@ -8,8 +8,8 @@ from registry.model import MARK
 from registry.support.names.prefix_patterns import matches, matches_tree
 from registry.support.names.remote_names import datacenter_of, is_remote, plain_name
 
-# In a token's entry, this grants all services. A request that concerns all services
-# needs it.
+# The pattern that grants all services in a token's entry. A client needs this pattern
+# for any request that concerns all services.
 EVERY = "*"
 _ROUNDING_S = 1e-6
 
@@ -25,9 +25,10 @@ class Permission(StrEnum):
     REPORT = "report"
     # Set policies.
     POLICY = "policy"
-    # Hold locks. An election needs ``REGISTER`` instead.
+    # Hold locks. To take part in an election, a client needs ``REGISTER`` instead.
     LOCK = "lock"
-    # Write the copies of another datacenter. Its patterns name datacenters.
+    # Write the copies of another datacenter's instances. The patterns of this
+    # permission name datacenters, not services.
     LINK = "link"
     # Read keys, and see all sessions.
     READ_KEYS = "read_keys"
@@ -36,7 +37,7 @@ class Permission(StrEnum):
     # Download snapshots, which hold all services, the secrets of their checks, and all
     # keys.
     BACKUP = "backup"
-    # All other permissions, and changes to the cluster.
+    # Includes all other permissions, and allows changes to the cluster.
     ADMIN = "admin"
 
 
@@ -68,8 +69,8 @@ def needed_for(permission: Permission, service: str) -> tuple[Permission, str]:
 class RateLimit:
     """Limits requests per second. A whole second's requests may come at once.
 
-    It is the generic cell rate algorithm (ITU-T I.371), whose only state is the time at
-    which the next request would be due.
+    This class uses the generic cell rate algorithm (ITU-T I.371), whose only state is
+    the time at which the next request would be due.
     """
 
     def __init__(self, per_second: float) -> None:
@@ -122,7 +123,7 @@ class Grant:
         return (EVERY,) if self.is_admin else self.services.get(permission, ())
 
     def allows(self, permission: Permission, service: str) -> bool:
-        """True if the client has a permission for a service (``EVERY``: for all)."""
+        """True if the client has a permission for a service, or for ``EVERY`` one."""
         if MARK in service:
             permission, service = needed_for(permission, service)
         patterns = self.services.get(permission, ())

@@ -12,7 +12,8 @@ from registry.state.keys.limits import MAX_KEY_BYTES
 from registry.support.names.prefix_patterns import matches_tree
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
-# {namespace} comes first, and is followed by a character that no namespace contains.
+# Matches a pattern whose first placeholder is {namespace}, and in which a character
+# that no namespace contains marks the end of the namespace.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
 # These characters have a special meaning in a pattern, so a pattern cannot match them
 # literally.
@@ -60,8 +61,8 @@ def unconfined(
 ) -> list[tuple[Permission, str]]:
     """Return the patterns by which one namespace would reach the keys of another.
 
-    All namespaces may read common keys, such as ``config/application/*``, unless that
-    pattern covers the folder in which the entry gives each namespace its own keys.
+    A pattern may let all namespaces read common keys, such as ``config/application/*``.
+    But it must not cover a folder in which the entry gives each namespace its own keys.
     """
     folders = [p.partition("{")[0] for p in (*read, *write) if _CONFINED.fullmatch(p)]
 

@@ -1,8 +1,8 @@
 """Records in the Raft log when each token was last used, to the hour.
 
-If a token's stored time is over an hour old, its next use is written at once. The time
-of a token in constant use is updated somewhat before the hour is over, so that the
-write can wait to be batched with those of other tokens.
+If a token's stored time is over an hour old, its next use is written at once. If a
+token is in constant use, its stored time is updated somewhat before the hour is over.
+That write can then wait, and be batched with the writes for other tokens.
 """
 
 import asyncio
@@ -19,7 +19,8 @@ from registry.state.catalog.tokens.expiry import HOUR_MS
 from registry.state.catalog.tokens.store import USES_PER_TOKEN
 
 EACH_S = 2.0
-# Uses within this time share one command, which carries the time of the latest use.
+# Token uses are collected for this long, and then written in one command. That command
+# carries the time of the latest use.
 BATCH_MS = 300_000
 RENEW_MS = HOUR_MS - 2 * BATCH_MS
 MAX_BATCH = 1_000
@@ -28,7 +29,7 @@ STOP_WITHIN_S = 1.0
 
 
 class UseReporter:
-    """Drains ``Gate.used``, and keeps each use until it is in the Raft log."""
+    """Takes token uses from ``Gate.used``, and keeps them until they are in the log."""
 
     def __init__(
         self, context: ReplicaContext, gate: Gate, consensus: Consensus

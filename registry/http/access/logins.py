@@ -77,7 +77,7 @@ class KeySet:
     # The `iss` claim of the source's tokens. Empty until the keys are fetched.
     url: str = ""
     keys: list[Key] = field(default_factory=list)
-    # Unknown key ids that tokens have named since the last fetch.
+    # The key ids that have appeared in tokens since the last fetch, but are unknown.
     wanted: set[str] = field(default_factory=set)
     # The key ids that were wanted when the last fetch began. A token with one of these
     # ids is refused as invalid if the id is still unknown.
@@ -141,7 +141,7 @@ class Logins:
         self._logins: Cache[bytes, _Login] = Cache(
             MAX_REMEMBERED, unit_bytes=LOGIN_BYTES
         )
-        # All tokens of an account share its rate limit.
+        # The grants are kept so that all tokens of an account share one rate limit.
         self._grants: Cache[tuple[str, ...], Grant] = Cache(
             MAX_REMEMBERED, unit_bytes=0
         )
@@ -149,9 +149,9 @@ class Logins:
     def source_in_force(self, issuer: Issuer) -> KeySource:
         """Return the source whose keys are currently valid for an issuer.
 
-        That is the former source until the configured source has supplied keys, so a
-        typo in an address locks no client out. An issuer with a different name or `iss`
-        counts as a new issuer, and inherits nothing.
+        If the configured source changes, the former source stays valid until the new
+        one has supplied keys. So a typo in an address locks no client out. An issuer
+        with a different name or `iss` counts as a new issuer, and inherits nothing.
         """
         former = self.last_sources.get(issuer.name)
         if former is None or self.key_sets[issuer.source].keys:
@@ -305,9 +305,9 @@ class Logins:
         self, token: str, issuers: list[Issuer], subject: str, tokens: Tokens
     ) -> Grant:
         account, first = Account.of(subject), issuers[0]
-        # Caching all groups would make a `_Login` too large, so the claims are parsed
-        # again. Skip that for pods: they have no groups, and thousands of them reach
-        # this code after each change of the tokens.
+        # A `_Login` does not cache the groups, as that would make it too large. So
+        # parse the claims again here. Skip that for pods: they have no groups, and
+        # thousands of them reach this code after each change of the tokens.
         is_pod = account.namespace and not first.naming_claim
         claims = {} if is_pod else _claims_in(token)
         account = account._replace(groups=people.groups_in(claims, issuers))
@@ -334,7 +334,8 @@ class Logins:
 def _client_name(issuers: list[Issuer], account: Account, claims: people.Claims) -> str:
     """Return the client's name for the log.
 
-    The issuer's name comes first, so that a person cannot pose as a program.
+    A person's name is prefixed with the issuer's name, so that a person cannot pose as
+    a program.
     """
     first = issuers[0]
     if first.naming_claim:
@@ -380,7 +381,8 @@ def _parse(token: str) -> _Login:
 def _verify(token: str, login: _Login, issuer: Issuer, key: Key) -> str:
     """Return why a token is refused; empty if it is valid."""
     audience, party = issuer.wanted_audience, login.claims.azp
-    # Keycloak adds further audiences to the tokens of other applications.
+    # Check ``azp``, because Keycloak may list our audience in a token that it issued to
+    # another application.
     if issuer.client_id and party not in (None, audience):
         return (
             f"the token is for the audience {_shown(party)} (claim azp), not for the"

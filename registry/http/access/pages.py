@@ -9,11 +9,13 @@ the page, and that no page can change:
   are related. After redirects, it gives the most distant relation of any step.
 
 A site can make its own name point to a replica (DNS rebinding). Its page then has the
-same origin as the registry, but it has no token. So if tokens are off, a page is
-accepted only at a host name that no other site can have, such as localhost.
+same origin as the registry. If tokens are on, that page is refused because it has no
+token. If tokens are off, a page is accepted only at a host name that no other site can
+have, such as localhost.
 
 A page that uses DNS rebinding can also read responses, and over plain http its reads
-have neither header. So any read of secrets by a browser is treated as sent by a page.
+have neither ``Origin`` nor ``Sec-Fetch-Site``. So any read of secrets by a browser is
+treated as sent by a page.
 """
 
 import re
@@ -61,9 +63,9 @@ def is_by_page(request: Request) -> bool:
 def is_by_browser(headers: Container[str]) -> bool:
     """Return True if these header names (in lower case) come from a browser.
 
-    Most browsers add ``Accept-Language`` to each request. So does ``fetch`` in Node.js,
-    but it also sends ``Sec-Fetch-Mode`` without ``Sec-Fetch-Site``, which no browser
-    does.
+    Most browsers add ``Accept-Language`` to each request. Node.js's ``fetch`` adds that
+    header too. But unlike any browser, it sends ``Sec-Fetch-Mode`` without
+    ``Sec-Fetch-Site``.
     """
     return (
         "origin" in headers
@@ -75,9 +77,10 @@ def is_by_browser(headers: Container[str]) -> bool:
 def may_be_browser(headers: Mapping[str, str]) -> bool:
     """Like ``is_by_browser``, but also True for a read by a headless Chromium.
 
-    That browser sends no ``Accept-Language``, but a page can neither change its
-    ``User-Agent`` nor remove ``Accept-Encoding``. The user agents of other browsers are
-    not checked, because ordinary programs copy them.
+    That browser sends no ``Accept-Language``. It is recognized by its ``User-Agent``
+    and ``Accept-Encoding`` instead, since a web page can neither change the first nor
+    remove the second. The user agents of other browsers are not checked, because
+    ordinary programs copy them.
     """
     return is_by_browser(headers) or (
         "HeadlessChrome/" in headers.get("user-agent", "")
@@ -87,7 +90,7 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
 
 
 def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
-    """Return why a browser's read is refused as possibly foreign, or "" if safe."""
+    """Return why a browser's read may come from a foreign page, or "" if it can't."""
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
     here = _address(request.host)

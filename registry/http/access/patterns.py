@@ -17,9 +17,13 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class _Node:
-    """The pieces that may follow a star. The root holds those before the first star."""
+    """A node of the tree. It holds the pieces of text that may follow one star.
 
-    # Maps the piece of text up to the next star to the node after that star.
+    The root holds the pieces that come before the first star.
+    """
+
+    # Each key is the text up to the next star, and its value is the node after that
+    # star.
     children: dict[str, _Node] = field(default_factory=dict)
     # Maps the last piece of each pattern that ends here to the pattern's numbers.
     ends: dict[str, list[int]] = field(default_factory=dict)
@@ -27,9 +31,10 @@ class _Node:
     lengths: set[int] = field(default_factory=set)
 
     def children_in(self, text: str, start: int) -> Iterable[tuple[_Node, int]]:
-        """Return the children whose pieces occur from ``start`` on, and where they end.
+        """Find the children whose pieces occur in ``text`` at or after ``start``.
 
-        The first occurrence is enough, as it leaves the most text for the next pieces.
+        Return each child with the position at which its piece ends. The first
+        occurrence of a piece is enough, as it leaves the most text for the next pieces.
         """
         found: dict[str, tuple[_Node, int]] = {}
         for length in self.lengths if self.children else ():

@@ -39,7 +39,8 @@ def name_in(claims: Claims, issuer: Issuer) -> str:
             f"the token has no claim {claim!r} with a name of 1 to {MAX_NAME_CHARS}"
             f" characters: let the issuer {issuer.name} send it, or change name_claim"
         )
-    # With some issuers, a person can enter the address of someone else.
+    # Some issuers let a person enter someone else's email address, so refuse an
+    # unverified address.
     if claim == "email" and claims.get("email_verified") in (False, "false"):
         raise UnknownToken(
             f"the issuer has not verified the address {name!a} (claim email_verified):"

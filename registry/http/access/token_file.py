@@ -28,8 +28,8 @@
 The ``*.toml`` files of a folder count as one file.
 
 ``per_second = 100`` limits the requests that each replica takes from this client. A
-client that may discover a service may also report calls to it, unless its entry has a
-``report`` field.
+client that may discover a service may also send reports about calls to that service,
+unless its entry has a ``report`` field.
 
 ``backup = true`` permits snapshots. As long as no entry has that field, ``discover =
 ["*"]`` also permits snapshots, but without the key-value store. That keeps the backup
@@ -132,7 +132,8 @@ class Tokens:
     # A hash that is equal for files that differ only in formatting. Never show it to a
     # client.
     digest: str
-    # The entries in force. ``declared`` has all issuers that an entry may name.
+    # ``entries`` has the token entries in force. ``declared`` has all the issuers that
+    # an entry may name.
     entries: tuple[TokenEntry, ...]
     declared: tuple[Issuer, ...]
     has_admin_entry: bool
@@ -350,8 +351,8 @@ def convert[Table: (TokenEntry, Issuer)](
             raise ValueError(f"has {meant} twice")
         if meant in ("subject", "group") and isinstance(value, str):
             value = [value]
-        # A key may contain a comma or a space, so such a value must be written as a
-        # list.
+        # Keys may contain commas and spaces, so a string is never split into several
+        # keys. A value with these characters must be written as a list.
         if (
             meant in PER_KEY
             and isinstance(value, str)
@@ -450,7 +451,7 @@ def files_in(folder: Path) -> list[Path]:
 
 
 def read_tokens(path: Path) -> Tokens:
-    """Read a file or folder. Raises ValueError with all mistakes in its text."""
+    """Read a file or folder. Raises one ValueError that lists all mistakes."""
     return read_files(path)[1]
 
 

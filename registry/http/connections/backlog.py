@@ -1,9 +1,9 @@
 """The kernel's queue of connections that the replica has not accepted yet.
 
 The queue is FIFO. If it is long, each accepted connection belongs to a client that has
-already given up. So an overloaded replica shortens the queue to what it accepts in half
-a second. The kernel then drops further connection attempts at no cost to the replica,
-and those clients retry.
+already given up. So an overloaded replica shortens the queue to the number of
+connections that it can accept in half a second. The kernel then drops further
+connection attempts at no cost to the replica, and those clients retry.
 """
 
 import socket

@@ -111,7 +111,10 @@ class CancelWhenLost:
 
 
 class NoAccessLog(AbstractAccessLogger):
-    """Logs nothing, as metrics count the requests. aiohttp does not accept None."""
+    """Logs nothing, since the metrics already count the requests.
+
+    This class exists because aiohttp does not accept None as its access logger.
+    """
 
     @property
     def enabled(self) -> bool:
@@ -295,7 +298,7 @@ class ApiProtocol(RequestHandler):
         self.force_close()
 
     def _has_work(self) -> bool:
-        """True while a request that needs no more input is still unanswered."""
+        """True while a fully received request has not been answered yet."""
         if self.transport is None or self.task is None or self._is_watching:
             return False
         if self.request is not None:
@@ -303,14 +306,14 @@ class ApiProtocol(RequestHandler):
         return not self.is_waiting
 
     def _is_answering(self) -> bool:
-        """True if only a read is left, or the client has stopped reading responses."""
+        """True if just one read request is left, or the client reads nothing."""
         is_read = self.request is not None and self.request.method in READS
         return self.writing_paused or (is_read and not self.has_queued)
 
     # -- the last response
 
     def end_soon(self) -> None:
-        """Close the connection after the next response, which says so in a header."""
+        """Close the connection after the next response, which announces that."""
         self._is_ending = True
 
     def finish_response(
@@ -337,7 +340,8 @@ class ApiProtocol(RequestHandler):
             if request.version < (1, 1):  # aiohttp omits the header for HTTP/1.0.
                 resp.headers["Connection"] = "close"
         finished = await super().finish_response(request, resp, start_time)
-        # aiohttp reads the rest of a body by itself before it closes.
+        # If the request's body is incomplete, do not hang up: aiohttp reads the rest of
+        # the body by itself, and then closes.
         if not resp.keep_alive and request.content.is_eof():
             self._hang_up()
         return finished
@@ -365,7 +369,7 @@ class ApiProtocol(RequestHandler):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        """Answer bytes that are no valid HTTP: they never reach the middleware."""
+        """Respond to invalid HTTP, which never reaches the middleware."""
         if request.writer.output_size > 0:
             raise ConnectionError("the answer has begun, so no error can be sent")
         error: RegistryError

@@ -1,9 +1,9 @@
 """Decides whose TLS handshake begins next.
 
 A health probe must not wait behind a flood of clients, or the platform would take the
-replica out of service. But the request arrives only after the handshake. So a client
-that has sent a probe before is remembered as a prober, and gets a priority queue.
-Operators' commands also use that queue.
+replica out of service. But a probe can be recognized only by its request, which arrives
+after the handshake. So a client that has sent a probe before is remembered as a prober,
+and gets a priority queue. Operators' commands also use that queue.
 
 Only a limited number of handshakes may be in progress. If those do not finish, the
 clients are giving up or are short of CPU themselves, and beginning more handshakes
@@ -27,8 +27,9 @@ _OPERATOR = OPERATOR_ALPN.encode()
 # down, but not stop it.
 MAX_UNFINISHED = 32
 
-# A client's address, and the record header of its ClientHello. The length in that
-# header distinguishes a proxy's own probes from the connections that it forwards.
+# A client's address, and the record header of its ClientHello. A proxy's own health
+# probes come from the same address as the connections that it forwards, but the length
+# in the record header tells them apart.
 Client = tuple[str, bytes]
 
 

@@ -31,9 +31,10 @@ CHECKS_PER_LIMIT = 3
 CHECKED_AT_ONCE = 200
 # Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
-# How many connections beyond the limit are accepted for one response each. Otherwise a
-# probe would fail while clients hold all connections, and the resulting restart would
-# send those clients to the next replica.
+# How many connections beyond the limit are accepted for one response each. Without
+# them, the platform's health probe would fail while clients hold all connections. The
+# platform would then restart this replica, which would only move those clients to the
+# next replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
 # A user with at most this many connections never has one closed to make room for a new
@@ -48,8 +49,9 @@ YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
 # During shutdown, how often to check whether clients still hold connections.
 LOOK_EVERY_S = 0.05
-# If a connection is opened during shutdown, a proxy has not yet noticed that this
-# replica is unready. Then keep waiting this long for further connections.
+# A new connection during shutdown means that a proxy has not yet noticed that this
+# replica is unready. After such a connection, keep waiting this long for further
+# connections.
 MORE_FOLLOW_S = 0.5
 # How long a client may take to close a connection that we have closed.
 CLIENT_CLOSES_WITHIN_S = 1.0
@@ -128,7 +130,10 @@ class Connection(asyncio.Protocol):
 
     @abstractmethod
     def stop(self) -> None:
-        """Close after the request in progress. aiohttp stops its own connections."""
+        """Close after the request in progress, unless aiohttp has the connection.
+
+        aiohttp stops the connections that it handles.
+        """
 
     @abstractmethod
     def cut_off(self) -> None:
@@ -236,12 +241,12 @@ class Connections:
         self._is_stopping = False
 
     def __len__(self) -> int:
-        """Return how many are open."""
+        """Return how many connections are open."""
         return len(self._open)
 
     @property
     def use(self) -> tuple[int, int]:
-        """(used, maximum) of the limit that is nearest: open files or memory."""
+        """(used, maximum) of whichever limit is fuller: open files or memory."""
         by_files = len(self._open) + len(self._pending), self._max_connections
         by_memory = len(self._open), self._fitting
         return max(by_files, by_memory, key=lambda use: use[0] / use[1])
@@ -258,14 +263,16 @@ class Connections:
         """Return the protocol of a new connection.
 
         At the limit, the new connection replaces a connection of the user with the most
-        connections. If no user has many, a few new connections get one response each,
-        and the rest are closed at once. Connections that are still in their handshake
-        count towards the limit, because many can be accepted before the first is ready.
+        connections. If no user has many connections, a few new connections get one
+        response each, and the rest are closed at once. Connections that are still in
+        their handshake count towards the limit, because many connections can be
+        accepted before the first handshake ends.
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
         # A closed connection still counts for a few iterations of the event loop, so
-        # the count can exceed the limit. Pending handshakes have no user yet. A flood
-        # of them may displace only a user with more than half as many connections.
+        # the count can exceed the limit. Pending handshakes have no user yet. To make
+        # room for them, a user's connection is closed only if that user has more than
+        # half as many connections as there are pending handshakes.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -319,8 +326,8 @@ class Connections:
     def _close_one(self, light: int = 0) -> bool:
         """Close one of the heaviest user's connections.
 
-        Close nothing and return False if that user has at most ``light`` or
-        FEW_CONNECTIONS connections, whichever is greater.
+        Close nothing and return False if that user has no more than ``max(light,
+        FEW_CONNECTIONS)`` connections.
         """
         self._track_young()
         user = self.held.heaviest()
@@ -364,7 +371,7 @@ class Connections:
             self._loop.call_soon(self._cut_off_stuck, left)
 
     def end_soon(self) -> None:
-        """Close each connection after its next response, including future ones."""
+        """Close each connection after its next response, even those opened later."""
         self._are_ending = True
         for connection in list(self._open):
             connection.end_soon()

@@ -15,8 +15,9 @@ MAX_HEADERS_BYTES = 32 * 1024
 END_OF_HEADERS = b"\r\n\r\n"
 
 _METHODS = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH ", b"DELETE ", b"OPTIONS ")
-# Matches the requests of clients that may also know an https address. Our library has
-# no User-Agent of its own, but all its releases send one of these Accept types.
+# Matches the requests of clients that may also know an https address of this replica.
+# Our library has no User-Agent of its own, so it is recognized by its Accept header:
+# all its releases send one of these types.
 _MAY_KNOW_HTTPS = re.compile(
     rb"\A\w+ /eureka/"
     rb"|\r\n(accept: (application/json|text/event-stream)\r\n|user-agent: registry-)",
@@ -41,6 +42,6 @@ def is_plain_request(received: bytes) -> bool:
 
 
 def response_to(received: bytes) -> bytes:
-    """Return what to send before closing; nothing if the headers are too long."""
+    """Return what to send before closing, or b"" if the headers are too long."""
     headers, end, _ = received[:MAX_HEADERS_BYTES].partition(END_OF_HEADERS)
     return _USE_HTTPS if end and not _MAY_KNOW_HTTPS.search(headers + end) else b""

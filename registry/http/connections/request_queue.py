@@ -53,8 +53,8 @@ async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
     """Return when a read of this connection may start. Raises Overloaded.
 
     The read leaves the queue if its connection is lost. A client that has only
-    half-closed may still read, so it keeps its place, and still counts towards the
-    connection limit.
+    half-closed can still receive the response, so its request stays in the queue, and
+    still counts towards the connection limit.
     """
     if queue.enter():
         return

@@ -14,8 +14,8 @@ from contextlib import suppress
 LINGER_S = 2.0
 # The offset of ``tcpi_bytes_acked`` in Linux's ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
-# The offsets in ``tcp_info`` of the adjacent tcpi_retransmits and tcpi_probes, and of
-# tcpi_last_ack_recv.
+# The offsets in ``tcp_info``. The first slice covers the adjacent fields
+# tcpi_retransmits and tcpi_probes. The second covers tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
 # The offset of tcpi_unacked. For a listener, it counts the unaccepted connections.
 _UNACKED = slice(24, 28)
@@ -73,7 +73,7 @@ def is_broken(transport: asyncio.BaseTransport) -> bool:
 
 
 def has_hung_up(transport: asyncio.BaseTransport) -> bool:
-    """Like ``is_broken``, but on Linux also detect a close behind unread bytes."""
+    """Like ``is_broken``, but on Linux see a close even if unread bytes precede it."""
     if is_broken(transport):
         return True
     poll = select.poll()

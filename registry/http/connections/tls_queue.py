@@ -6,8 +6,8 @@
 A handshake takes milliseconds of processor time, and thousands of clients can ask for
 one in the same moment. Running them all at once would delay the leader's heartbeats to
 its followers. A client enters the queue only when its first bytes arrive, because a
-silent connection costs no processor time. It leaves the queue when it disconnects.
-Otherwise clients that keep reconnecting would fill the queue. `handshakes.py` decides
+silent connection costs no processor time. A client that disconnects is removed from the
+queue, or else clients that keep reconnecting would fill it. `handshakes.py` decides
 which client goes next.
 """
 
@@ -36,9 +36,9 @@ MakeTls = Callable[[asyncio.Transport, Handshake], asyncio.BufferedProtocol]
 class QueuedHandshake(asyncio.Protocol):
     """A connection before its handshake.
 
-    Until its first TLS bytes arrive, the connection is aborted after a timeout, and can
-    be closed to make room (``Closable``). Both also apply to a connection that has sent
-    a plain HTTP request.
+    Until its first TLS bytes arrive, the connection has a timeout, and may be closed to
+    make room (``Closable``). The same is true of a connection that has sent a plain
+    HTTP request.
     """
 
     def __init__(

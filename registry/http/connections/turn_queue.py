@@ -10,9 +10,9 @@ however many clients there are. Excess work is queued instead of refused: waitin
 nothing, while a refused client sends its request again at once.
 
 A short queue is first come, first served. In a long queue, the oldest client is about
-to give up. Serving the oldest first would waste the work, and the queue would never get
-shorter. So a long queue serves the newest first (adaptive LIFO). Now and then it still
-serves the oldest, so that a patient client is not starved.
+to give up. The work for that client would be wasted if it were served first, and the
+queue would never get shorter. So a long queue serves the newest first (adaptive LIFO).
+Now and then it still serves the oldest, so that a patient client is not starved.
 """
 
 import asyncio
@@ -42,9 +42,11 @@ class Share(NamedTuple):
     turns: int
     # Work that has waited this long is refused.
     max_wait_s: float
-    # A small piece of work that need not wait counts as this fraction of one start.
+    # If a small piece of work starts without waiting, it counts as only this fraction
+    # of one start.
     small_costs: float = 1
-    # In a long queue, one in this many starts goes to the oldest waiter.
+    # While the queue is long, it serves the newest waiter first. But once in this many
+    # starts, it serves the oldest.
     oldest_every: int = 4
 
 

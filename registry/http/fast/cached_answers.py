@@ -3,8 +3,9 @@
     target, token, varying headers --> a permitted read --> its source's bytes
 
 Many reads share the bytes of one ``Source``. The bytes are rendered once for each
-version of the source, and kept in parts. The contact headers and the date change with
-time, so they are added when a response is sent:
+version of the source, and kept in parts. The date and the headers about the last
+contact with the leader change with time, so they are added when a response is sent.
+"Top" is the status line and the first headers:
 
     top | leader contact headers | other headers | date | body
 
@@ -38,19 +39,21 @@ from registry.http.request import Asked, Head, Sent, seen_in
 from registry.limits.budgets.cache import Cache
 
 # How often to check whether the current period (see the module's docstring) has ended.
-# It is also checked at its expected end. The check needs the view of the cluster, which
-# is costly. Only the responses that run the check are timed for the latency metrics.
+# The check also runs when the period is expected to end. The check needs the view of
+# the cluster, which is costly. Only the responses that run the check are timed for the
+# latency metrics.
 CHECK_EVERY_S = 0.05
 # The time that one cached response takes. Rendering time is divided by this, and
 # charged to the fast path's budget, which is counted in cached responses.
 ANSWER_S = 0.000_02
-# The precision of the header with the time since the last contact with the leader. The
-# age at which responses need a staleness warning is a multiple of this step.
+# One response header gives the time since the last contact with the leader, in steps of
+# this size. The age at which responses need a staleness warning is a multiple of this
+# step.
 CONTACT_STEP_MS = 200
 # The size limits of the caches of requests and of responses. The oldest entries are
-# evicted first; their handler then runs again. A response shares its body with the
-# protocol's own cache, but the body is also counted here, because the response may
-# outlive that cache's entry.
+# evicted first. The next request for an evicted entry runs its handler again. A
+# response shares its body with the protocol's own cache, but the body is also counted
+# here, because the response may outlive that cache's entry.
 MAX_READS_BYTES = 64 * 1024 * 1024
 MAX_ANSWERS_BYTES = 256 * 1024 * 1024
 # The cache sizes above apply to a catalog of this size. A smaller catalog gets a
@@ -63,9 +66,10 @@ READ_BYTES, ANSWER_BYTES = 800, 2_500
 # The estimated memory of a ``Source`` per byte of the request target. A target can be
 # long: it may name a thousand tags.
 TARGET_COST = 10
-# The memory limit for the fully joined responses of one period, and an extra charge per
-# response. The charge keeps their number so low that freeing them at the end of a
-# period causes no latency spike.
+# The memory limit for the fully joined responses of one period (see the module's
+# docstring), and the extra bytes that each response counts towards that limit. The
+# extra bytes keep these responses few, so that freeing them at the end of a period
+# causes no latency spike.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
 # Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
 # that read.
@@ -166,8 +170,8 @@ class CachedAnswers:
             answer.source = source  # The former source may no longer be valid.
             if len(body) > answer.body_bytes:
                 self._resize(answer, source, len(body))
-        # The latency of such a read would include the wait for the barrier, so do not
-        # time it.
+        # Do not time a read with a barrier, since its latency would include the wait
+        # for the barrier.
         if source.barrier is not None:
             identity, is_timed = identity + _AFTER_BARRIER, False
         key = (sent.target, sent.head.variant, identity)
@@ -200,7 +204,7 @@ class CachedAnswers:
     def answer_after(
         self, sent: Sent, identity: str, address: str, now_s: float
     ) -> bytes | None:
-        """Like ``answer``, for a read that has passed its barrier."""
+        """Like ``answer``, for a read that has already waited for its ``Barrier``."""
         return self.answer(sent, identity + _AFTER_BARRIER, address, now_s)
 
     def answer(

@@ -168,7 +168,7 @@ class FastPath:
     async def _serve_after(
         self, barrier: asyncio.Future[None], sent: Sent, connection: Answered
     ) -> None:
-        """Send cached bytes after a barrier, or else let the handler answer."""
+        """Wait for the barrier. Then send a cached response, or run the handler."""
         began_s = perf_counter()
         try:
             await barrier

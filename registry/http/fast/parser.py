@@ -126,7 +126,7 @@ class Parser(Evictable):
     def split(self, data: bytes) -> list[bytes]:
         """Split pipelined requests into chunks.
 
-        Return [] unless all are whole and plain.
+        Return [] unless all the requests are complete and plain.
         """
         chunks, at = [], 0
         while at < len(data):
@@ -159,8 +159,8 @@ class Parser(Evictable):
         is_forwarded = not names.isdisjoint(_FORWARDED)
         said = said_in(headers)
         origin = origin_in(headers) if is_forwarded else None
-        # The cache key says only whether a caller gives a name, not which name. So all
-        # named callers share their cached reads.
+        # The cache key says only whether a caller gives a name, but not what the name
+        # is. So all named callers share their cached reads.
         variant = ["observer" if said is None else "named" if said else ""]
         variant += [",".join(headers.getall(name, "\r")) for name in self._varying]
         head = Head(
@@ -176,8 +176,9 @@ class Parser(Evictable):
             known_as=said or origin,
             members_tag=headers.get(MEMBERS_HEADER),
         )
-        # Cache only headers that have no tracing header left. Otherwise a later request
-        # could pass with more than MAX_TRACING of them.
+        # The caller has already removed up to MAX_TRACING tracing headers. Cache the
+        # result only if none is left. Otherwise a later request could be accepted with
+        # more than MAX_TRACING of them.
         if _TRACING("", text) == text:
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head
@@ -228,7 +229,7 @@ class Borders:
         return self._is_between and not self._is_lost
 
     def feed(self, data: bytes) -> bytes:
-        """Take the next chunk, and return it as aiohttp must get it."""
+        """Parse the next chunk, and return the bytes to pass to aiohttp."""
         joined, followed = self._tail + data, 0
         renamed: bytearray | None = None
         for found in _NAMES_TO_HIDE(joined):

@@ -81,8 +81,9 @@ from registry.http.request import ConnectionPeer, Sent
 
 # Reading pauses once this many received bytes are waiting to be processed.
 MAX_HELD_BYTES = 64 * 1024
-# After a response, aiohttp needs a few iterations of the event loop to become idle. A
-# request waits at most this many for the fast path to take the connection back.
+# After a response, aiohttp needs a few iterations of the event loop to become idle.
+# Only then can the fast path take the connection back. The next request waits at most
+# this many iterations for that.
 MAX_TURNS = 4
 
 
@@ -113,7 +114,8 @@ class FastProtocol(Connection):
         # wait.
         self._begun: tuple[bytes, asyncio.TimerHandle] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        # When it was opened, and when the last response was sent, in the loop's time.
+        # When the connection was opened, and when the last response was sent, on the
+        # loop's clock.
         self._opened_s = self._loop.time()
         self._answered_s = -inf
         # If True, the next response announces that the connection will close.
@@ -233,7 +235,7 @@ class FastProtocol(Connection):
         self.transport.write(data)
         if self._is_paused:
             self._resumed = self._loop.create_future()
-            await self._resumed  # ``abandon`` cancels it.
+            await self._resumed  # ``abandon`` cancels this wait.
 
     def _has_more(self) -> bool:
         has_more = bool(self._held) or sockets.has_unread(self.transport)
@@ -415,7 +417,7 @@ class FastProtocol(Connection):
             self._fast.end_in_turn(self._handle_loss)
 
     def _handle_loss(self, exc: Exception | None = None) -> None:
-        """Finish a lost connection.
+        """Clean up after a lost connection.
 
         The queued call to this method also keeps the connection's TLS buffers alive.
         They are slow to free, so freeing them is paced by the queue, too.

@@ -44,7 +44,11 @@ class FastRoute:
 
 
 class Router:
-    """Finds a route: the longest fixed path prefix wins, and then the first route."""
+    """Finds a request's route.
+
+    The route with the longest fixed path prefix wins. If several such routes match, the
+    first one wins.
+    """
 
     def __init__(self, mounts: Iterable[Mount]) -> None:
         self.routes = [FastRoute(r, m) for m in mounts for r in m.routes]

@@ -70,8 +70,9 @@ def parsed(
 ) -> Fields:
     """Parse a body, even if the text fields in ``names`` (lower case) are malformed.
 
-    A shell pastes in raw line breaks, and truncation can leave half a character. For
-    any other mistake, this raises the InvalidJson from ``parse``.
+    These fields can be malformed because a shell script inserts raw line breaks, or
+    cuts a character in half. For any other mistake, this raises the InvalidJson from
+    ``parse``.
     """
     try:
         return parse(body)
@@ -100,8 +101,8 @@ def _repaired(body: bytes, names: Collection[str]) -> bytes:
             sent, errors="surrogateescape", max_num_fields=MAX_FORM_FIELDS
         )
         found = cleaned(pairs)
-        # Repair only the text fields. Refuse a line break in another field, and any
-        # list.
+        # Only the text fields are repaired. Refuse the form if another field contains a
+        # line break, or if any field is written as a list.
         if any("[" in n or (n.lower() not in names and "\n" in v) for n, v in pairs):
             raise ValueError("the form has another mistake")
     else:

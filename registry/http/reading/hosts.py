@@ -24,8 +24,8 @@ ENDPOINT_RULE = (
 _CHARACTERS = re.compile(limits.HOST_PATTERN)
 _OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])"
 _LABEL = r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)"
-# A single number is a name, since containers are named by a hash. Numbers with dots
-# between them must be an address.
+# A single number is accepted as a host name, since a container's name is a hash, which
+# may be all digits. Numbers with dots between them must form an IPv4 address.
 _NAME_OR_IPV4 = re.compile(
     rf"(?:{_OCTET}\.){{3}}{_OCTET}"
     rf"|(?![0-9]+\.[0-9.]+\Z){_LABEL}(?:\.{_LABEL})*\.?"

@@ -85,8 +85,10 @@ def parse_leniently[Parsed](
 ) -> Parsed:
     """Parse, but drop respelled fields that have invalid values, with a warning.
 
-    ``respelled`` maps documented names to the names that were sent. Earlier versions
-    ignored such fields, so an invalid value must not fail a request that they accepted.
+    A respelled field is one that was sent under another name than the documented one.
+    ``respelled`` maps the documented names to the names that were sent. Earlier
+    versions ignored such fields, so an invalid value must not fail a request that they
+    accepted.
     """
     while True:
         try:

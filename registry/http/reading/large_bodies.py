@@ -18,7 +18,7 @@ MAX_HELD_BYTES = 32 * 1024 * 1024
 
 
 class LargeBodies:
-    """Admits large bodies. Those up to MAX_BODY_BYTES are never counted or refused."""
+    """Admits large bodies. A body up to MAX_BODY_BYTES is not counted or refused."""
 
     def __init__(self) -> None:
         # The sizes of the bodies, by the task of their request.

@@ -1,7 +1,7 @@
 """Reads the body of a request, and finds out which service the request is about.
 
 The content type does not matter, since clients of the earlier registry send arbitrary
-ones.
+content types.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ async def read_body(
     within_s: float,
     read: Callable[[], Awaitable[bytes]] | None = None,
 ) -> bytes:
-    """Read the whole body, with ``read`` in place of aiohttp's method.
+    """Read the whole body. ``read``, if given, replaces ``request.read``.
 
     Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody.
     """

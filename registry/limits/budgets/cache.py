@@ -82,7 +82,7 @@ class Cache[K: Hashable, V](Evictable):
         return True
 
     def has_room_for(self, entry_bytes: int) -> bool:
-        """Evict to make room for a large new entry; False if there is still none."""
+        """Evict entries to fit a large new one. Return False if it cannot fit."""
         while entry_bytes > LARGE_BYTES and self.memory_bytes > self.max_used_bytes:
             if not self.evict():
                 return False
@@ -151,9 +151,9 @@ class Cache[K: Hashable, V](Evictable):
         return self._unused.keys()
 
     def drop_idle(self, before_s: float) -> bool:
-        """Drop the oldest entry if unused since ``before_s``.
+        """Drop the oldest entry if it has not been used since ``before_s``.
 
-        True if it was dropped.
+        Return True if it was dropped.
         """
         for key, used_s in self._unused.items():
             if used_s >= before_s:

@@ -3,9 +3,10 @@
     0 ------------- everyone -------------- limit -- ever lighter users -- reserve's end
 
 Below the limit, any user may take any amount. At the limit, the heaviest user (the one
-that holds the most) is refused, and the others may use a reserve above the limit. As
-the reserve fills, users that hold less and less are refused, so a second client with a
-leak cannot use up the reserve either. A user that holds nothing is refused last.
+that holds the most) is refused, and the others may use a reserve above the limit. The
+fuller the reserve, the less a user may hold before it is refused too. So a second
+client with a leak cannot use up the reserve either. A user that holds nothing is
+refused last.
 
 A user is a token's name, a ServiceAccount, or, without tokens, an IP address.
 """

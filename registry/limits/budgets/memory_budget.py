@@ -5,8 +5,9 @@
 "Metrics" are the traffic metrics of services (``Figures``). The first part of the
 diagram is fixed: it cannot be evicted, and its size is not known. So the budget
 measures the whole process, and has one rule: **caches and traffic metrics together may
-be as large as the free memory.** So they settle at half of what the fixed part leaves,
-and shrink as that part grows. A badly estimated size only shifts this balance.
+be as large as the free memory.** As a result, they settle at half of the memory that
+the fixed part leaves, and shrink as the fixed part grows. A badly estimated size only
+shifts this balance.
 
 1. Caches are evicted first, beginning with the largest.
 2. Traffic metrics are evicted once the caches are down to their minimum share. The
@@ -33,8 +34,8 @@ USABLE_SHARE = 0.9
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
 # A process keeps much of the memory that it frees, and reuses it. So caches and traffic
-# metrics each get LEAST_SHARE of the limit even if less seems to be free. While memory
-# is low, they each get LAST_SHARE.
+# metrics each get LEAST_SHARE of the memory limit, even if less memory seems to be
+# free. While memory is low, they each get LAST_SHARE.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
@@ -47,7 +48,7 @@ class Evictable(ABC):
     """A cache that the budget can shrink. It must add itself to ``CACHES``."""
 
     # Once the cache is larger than this, it refuses large new entries. The budget sets
-    # this while memory is low (rule 3).
+    # this while memory is low (rule 3 in the module's docstring).
     max_used_bytes: float = inf
 
     @property
@@ -111,7 +112,8 @@ class MemoryBudget:
         self._worth_of = worth_of
         self._caches = caches
         # For each ``Worth``, the size of the traffic metrics after the last eviction
-        # that could not free enough. The next try waits until they have grown.
+        # that could not free enough. The next eviction waits until the metrics have
+        # grown beyond that size.
         self._stuck_bytes: dict[Worth, int] = {}
         # True if the process has begun to use its reserve.
         self.is_low = False
@@ -147,7 +149,7 @@ class MemoryBudget:
         yield from self._shrink_figures(0, Worth.FAILING)
 
     def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
-        """Evict the current excess in steps.
+        """Evict, in steps, the amount by which the caches now exceed ``to_bytes``.
 
         Entries that are added meanwhile may stay.
         """

@@ -7,9 +7,9 @@ steps, and waits in its lane once the budget is used up:
     turn:  other callbacks | budget begins | waiting jobs | others, while time is left
 
 1. Waiting jobs go first in each turn, so new jobs cannot starve them.
-2. The lane that was served longest ago goes first. With n busy lanes, each is served
-   at least every n turns, however many jobs wait in the others. So many readers cannot
-   hold up the leader's background work.
+2. The lane that was served longest ago goes first. With n busy lanes, each is served at
+   least every n turns, however many jobs wait in the others. Thus even a large number
+   of readers cannot hold up the leader's background work.
 3. Within a lane, the jobs are served round-robin.
 4. A short job never waits: a job's first `GRACE_S` need no budget. A lane with waiting
    jobs gives no such grace, so the grace times of many long jobs cannot add up.
@@ -41,11 +41,11 @@ class Pacer:
     """
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        """``now_s`` must advance while a job runs. The loop's clock may not."""
+        """``now_s`` must advance while a job runs, which the loop's clock might not."""
         self.now_s = now_s
         # When the budget of this turn ends; 0 before the budget has begun.
         self.until_s = 0.0
-        # By name. The lane that was served longest ago comes first.
+        # The lanes by name. The lane that was served longest ago comes first.
         self.lanes: OrderedDict[str, Lane] = OrderedDict()
 
     def lane(self, name: str) -> Lane:
@@ -127,7 +127,8 @@ class Lane:
     def grace(self) -> Callable[[], bool]:
         """Return a function that is True for the next ``GRACE_S``.
 
-        It replaces ``has_time`` in the first steps of a job that cannot await.
+        A job that cannot await calls this function instead of ``has_time`` in its first
+        steps.
         """
         now_s = self._pacer.now_s
         until_s = now_s() + GRACE_S

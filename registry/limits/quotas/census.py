@@ -1,11 +1,11 @@
 """Finds out, from a sample of names, which services or prefixes fill a limit. No I/O.
 
 A leak either adds many things under one name, or generates names such as ``job-17``. So
-the names are grouped into *families*. A family is either a single name, or all names
-under a prefix that are each too small to stand out. Names are also kept apart by the
-shape of the part after the prefix: whether it has a digit, and whether it is a folder.
-So the family of a leak like ``config/3f2a`` includes neither ``config/billing`` nor
-``config/ec2/key``.
+the names are grouped into *families*. A family is either a single name, or a group of
+names with a common prefix, none of which has enough weight to stand out alone. Names
+are also kept apart by the shape of the part after the prefix: whether it has a digit,
+and whether it is a folder. So the family of a leak like ``config/3f2a`` includes
+neither ``config/billing`` nor ``config/ec2/key``.
 """
 
 import re
@@ -15,8 +15,8 @@ from dataclasses import dataclass
 
 from registry.state.keys.store import common_prefix
 
-# The names under a prefix form one family if no single next part accounts for this
-# share of their total weight.
+# The names under a prefix are grouped by the part that follows the prefix. They form
+# one family if none of these groups has this share of their total weight.
 STANDS_OUT = 0.1
 # A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12
@@ -39,7 +39,7 @@ class Family:
 
 
 class Census:
-    """The families of weighted names."""
+    """Groups names, each of which has a weight, into families."""
 
     def __init__(self, names: Iterable[tuple[str, float]]) -> None:
         weights: dict[str, float] = defaultdict(float)
@@ -81,8 +81,8 @@ class Census:
         for shape, children in by_shape.items():
             weights = {p: sum([w for _, w in child]) for p, child in children.items()}
             rest = sum(weights.values())
-            # Do not group plain words at the top level: they are a platform's normal
-            # services.
+            # At the top level, do not group words without a digit: they are the names
+            # of ordinary services.
             may_group = prefix or shape[0]
             for part in sorted(weights, key=weights.__getitem__, reverse=True):
                 if may_group and weights[part] < STANDS_OUT * rest:

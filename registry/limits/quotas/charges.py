@@ -3,8 +3,8 @@
 A charge is an amount that a user has added beyond the limit. Much of that is soon freed
 again, as in a rollout, and often we do not know which user freed it. So all charges are
 scaled down to match how far the usage currently exceeds the limit. Recent charges
-(those since the last ``settle``) are forgiven first, so that instances that replace
-others do not inherit the charge of an earlier leak.
+(those since the last ``settle``) are forgiven first. That way, a user whose new
+instances only replace old ones is not charged for an earlier leak.
 """
 
 from collections import Counter
@@ -55,7 +55,7 @@ class Charges:
         return settled * self._settled.get(user, 0.0) + recent * self._recent[user]
 
     def settle(self, excess: int) -> None:
-        """Drop the charges that no longer count, and mark the rest as settled."""
+        """Drop the charges that no longer count. The rest stop being recent."""
         users = {*self._settled, *self._recent}
         charges = [(self.of(user, excess), user) for user in users]
         settled, recent = self._still_taken(excess)

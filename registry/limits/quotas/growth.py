@@ -1,8 +1,8 @@
 """Finds the families of names (`census.py`) whose recent growth has filled a limit.
 
 A family is not a leak just because it is large, or because a rollout has replaced all
-its entries. So a family's growth is its net gain since a *mark*, capped at the weight
-of its entries that were written since then.
+its entries. So a family's growth is its net gain since a *mark*, but at most the total
+weight of the entries that were written to it since that mark.
 
 A mark is a sample of the entries that count towards the limit. The usage is divided
 into levels of 5 % of the limit. A replica takes a mark whenever the usage rises into
@@ -27,16 +27,16 @@ from registry.ports import Clock
 # leak's growth. Growth is measured over the last LEVELS_BACK levels.
 TOP_LEVEL = 20
 LEVELS_BACK = 2
-# No marks (samples) are taken below this level. They would matter only for a leak that
-# passes several levels between two checks.
+# A mark is a sample of the usage. No marks are taken below this level, because they
+# would matter only for a leak that passes several levels between two checks.
 LOWEST_MARKED = 10
 # While the usage stays at one level, the mark of that level is renewed at this
-# interval. If the usage dips for a shorter time, as in a rollout that stops all
-# instances first, no mark changes.
+# interval. If the usage dips for less than this interval, as in a rollout that stops
+# all instances first, no mark changes.
 STEADY_S = 600.0
 # When names are grouped into families, new names weigh NEW_FACTOR times as much, so
 # that a small leak stands out. At least the newest LEAST_NAMES names get this factor.
-# With fewer, each name would stand out as a family of its own.
+# If fewer names got it, each of them would stand out as a family of its own.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
@@ -54,9 +54,9 @@ NOTHING = Grown(Thing("", ""))
 class Families:
     """The growth of each family of names between two samples.
 
-    Each family's share is its gain divided by the total growth. That total counts as at
-    least ``least_growth``, so that a small gain does not look like a leak.
-    ``seen_share`` is the real total growth divided by the total that was used.
+    Each family's share is its gain divided by the total growth. If that total is below
+    ``least_growth``, it is raised to ``least_growth``, so that a small gain does not
+    look like a leak. ``seen_share`` is the real total divided by the raised total.
     """
 
     def __init__(self, before: Sample, now: Sample, least_growth: float) -> None:
@@ -113,7 +113,7 @@ class Marks:
         self._marked_s = self._reached_s = -math.inf
 
     def follow(self) -> None:
-        """Take a mark if one is due."""
+        """Take a mark (a sample of the entries) if one is due."""
         measure, now_s = self._measure, self._clock.now_s()
         level = min(TOP_LEVEL, TOP_LEVEL * measure.used() // max(1, measure.maximum()))
         if level >= self._level:

@@ -40,7 +40,7 @@ LEAST_PAST_SHARE = 1 / 12
 
 
 def _allocated(size_bytes: int) -> int:
-    """Add the heap fragmentation that long texts and values cause."""
+    """Return a size plus the heap fragmentation that long texts and values cause."""
     return size_bytes * 9 // 8
 
 
@@ -127,8 +127,8 @@ def room_for_past_bytes(quota: int, used_bytes: int) -> int:
     """Return the memory for historical records, if the state takes ``used_bytes``.
 
     A tenth of the unused quota stays free, because records that are replaced all the
-    time fragment the heap. If they could use all of it, historical records alone could
-    make a replica report ``memory_low``.
+    time fragment the heap. If historical records could use all of the unused quota,
+    they alone could make a replica report ``memory_low``.
 
     >>> [room_for_past_bytes(240, used) for used in (0, 140, 240)]
     [216, 90, 20]

@@ -4,7 +4,7 @@ The catalog does not store who wrote a registration or a key, so it cannot say h
 each user holds. Instead, once a limit is reached, each write gets a weight, and the
 heaviest writes are refused first. The weight is the sum of two shares:
 
-1. The share that names like the written name have in the latest growth (`growth.py`).
+1. The share of the latest growth caused by names similar to this one (`growth.py`).
 2. The share of the reserve that the write's user has taken (`charges.py`). This stops a
    user that writes many unrelated names.
 
@@ -32,9 +32,9 @@ from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
-# A write's weight is compared with that of the heaviest write, which counts as at least
-# this much. Otherwise, if no family of names stands out, the first user of the reserve
-# would be the heaviest, and be refused.
+# A write's weight is compared with the weight of the heaviest write. That second weight
+# is raised to at least this value. Otherwise, if no family of names stands out, the
+# first user of the reserve would be the heaviest, and be refused.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
 _ORDER = (
@@ -50,9 +50,10 @@ RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
 # Until this share of the reserve is used, any user may replace an entry, or write again
 # an entry that existed before.
 RETURNS_SHARE = 0.75
-# The state can be far beyond the limit through no fault of this replica: it predates
-# the limit, or the limit was lowered. The replica may then still grant its share of a
-# reserve, assuming that this many replicas share it.
+# The state can be far beyond the limit through no fault of this replica, if the state
+# is older than the limit or the limit was lowered. This replica may then still grant
+# its own share of a reserve. That share assumes that this many replicas divide the
+# reserve.
 SHARING_REPLICAS = 3
 _FREQUENT_WRITE_LIMITS = (
     Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
@@ -105,8 +106,9 @@ class _Quota:
         families = self.families()
         top = families.top
         if self._is_refusing and families.seen_share > 0:
-            # After a restart, a leak is refused before this replica has seen much
-            # growth. So use its share of the growth that was really seen.
+            # After a restart, this replica refuses a leak's writes before it has seen
+            # much growth. So compute the family's share from only the growth that this
+            # replica has seen.
             top = top._replace(of_growth=top.of_growth / families.seen_share)
         return top if top.of_growth >= LEAK_SHARE else families.largest
 
@@ -165,7 +167,10 @@ class Quotas:
         return found + [use for source in self._sources for use in source()]
 
     def is_tight(self) -> bool:
-        """True if a limit is near. Otherwise frequent writes may skip ``growing``."""
+        """True if a limit is nearly reached.
+
+        While this is False, frequent writes may skip the call to ``growing``.
+        """
         if self._index != self._catalog.index:
             self._index = self._catalog.index
             self._is_tight = any(
@@ -178,7 +183,7 @@ class Quotas:
     def growing(
         self, user: str, thing: Thing, logged_bytes: int, *, is_return: bool = False
     ) -> Iterator[None]:
-        """Reserve memory for a command that the block proposes. Raises MemoryFull.
+        """Reserve memory while a command is proposed. Raises MemoryFull.
 
         ``is_return`` means that the write replaces something, or restores what existed
         before.
@@ -210,7 +215,7 @@ class Quotas:
     def may_use_reserve(
         self, limit: Limit, user: str, thing: Thing, amount: int = 1
     ) -> bool:
-        """True if a command refused at a limit may be retried in the reserve."""
+        """True if a command that hit a limit may be retried using the reserve."""
         quota = self._quotas[limit]
         return quota.admits(user, thing, amount, quota.measure.used())
 

@@ -1,4 +1,4 @@
-"""The shared limits of the replicated state: their size, use and content."""
+"""The replicated state's shared limits: their size, usage and what fills them."""
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

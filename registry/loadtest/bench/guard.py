@@ -8,8 +8,9 @@ from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 from registry.wire.leaks import Limits
 
-# Stop the run when a replica has used this fraction of one of its limits. `registry
-# doctor` and the alerts warn at 80 %, and the load can grow by a tenth in one second.
+# Stop the run when a replica has used this fraction of one of its limits. That stays
+# below the 80 % at which `registry doctor` and the alerts warn, even though the load
+# can grow by a tenth in one second.
 MAX_SHARE = 0.7
 TIMEOUT_S = 2.0
 _WATCHED_LIMITS = (
@@ -33,8 +34,9 @@ class Guard:
                 raise error
 
     async def _look_at(self, number: int) -> None:
-        # Open a new connection for each check. Behind a load balancer, it may lead to
-        # another replica, so that all replicas get checked.
+        # Open a new connection for each check. Behind a load balancer, each new
+        # connection may reach a different replica, so all replicas get checked over
+        # time.
         connection, url = Connection(self._target, number), self._target.urls[number]
         try:
             async with asyncio.timeout(TIMEOUT_S):

@@ -36,7 +36,7 @@ _Line = Sequence[tuple[float, float]]
 
 
 def step_row(step: Period) -> dict[str, str]:
-    """Return the cells of a step, by their headings."""
+    """Return the table cells for one step of the run, by column heading."""
     measured = {one: step.series.get(one) for one in OF_CLUSTER}
     rates = [one.per_second for one in measured.values() if one]
     return {

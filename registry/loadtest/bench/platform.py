@@ -33,8 +33,8 @@ PER_SERVICE = 5
 # ended services, and our test services must not displace the real ones. Beyond this
 # number, new instances join the existing services.
 MAX_SERVICES = 5_000
-# The check interval, and the minimum lease of a checked instance. With this interval, a
-# replica would warn about a shorter lease.
+# The check interval, and the minimum TTL of a checked instance. A replica would warn
+# that a shorter TTL is too short for this interval.
 CHECK_EACH_S, CHECKED_TTL_S = 10.0, 45.0
 RETRY_S = 1.0
 _FIRST_SOURCE = IPv4Address("127.64.0.1")
@@ -47,7 +47,10 @@ class _Registered(Struct):
 
 
 class Platform:
-    """Simulates one process's share of the services. Its callers call only these."""
+    """Simulates one process's share of the services.
+
+    The simulated callers call only the services of this process.
+    """
 
     def __init__(self, target: Target, share: Share) -> None:
         self.target, self.share = target, share
@@ -164,7 +167,8 @@ class _Instance:
             if series is not Series.LOOKUPS:
                 # A replica may delay its response to a write. A real client would not
                 # queue a lookup behind that write, but would open another connection.
-                # So time spent behind a write does not count as latency.
+                # So the time that a request waits for an earlier write does not count
+                # as latency.
                 free_s = time.monotonic()
 
     async def _timed(

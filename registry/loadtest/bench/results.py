@@ -8,8 +8,8 @@ from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 
-# The p99 limit for everything except lookups. If the limit for lookups (--p99-ms) is
-# higher, it applies instead.
+# The p99 latency limit for everything except lookups. If --p99-ms, the limit for
+# lookups, is higher than this, it applies to everything.
 OTHER_P99_MS = 1_000.0
 BUSY_PCT = 85.0
 # Abort the run at once if, within one second, more than FAILING_SHARE of the requests
@@ -19,7 +19,7 @@ FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
 # Why a run ended. "size" means that the run reached the requested number of instances
 # without missing a limit.
 Limit = Literal["size", "cluster", "quota", "token", "generator", "interrupted"]
-# A run that ended for one of these reasons says nothing about the cluster's limit.
+# A run that ended for one of these reasons says nothing about the cluster's capacity.
 UNKNOWN: tuple[Limit, ...] = ("token", "generator", "interrupted")
 _OF_TOKEN = ("401", "403", "429")
 
@@ -70,7 +70,8 @@ class Period(Struct):
 class Result(Struct):
     """The JSON output of `registry bench`.
 
-    ``carries`` is the largest number of instances that passed.
+    ``carries`` is the largest number of instances with which the cluster passed a step
+    of the run.
     """
 
     urls: list[str]

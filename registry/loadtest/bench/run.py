@@ -25,8 +25,8 @@ from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 
 # LEAST_ADDED and MOST_ADDED bound the number of instances that are started per second.
-# That number is also capped at a tenth of the current instances, or at FEW if that is
-# more. So the load cannot grow much between two checks of the guard, which runs once a
+# That number is also capped at the larger of FEW and a tenth of the current instances.
+# So the load cannot grow much between two checks of the guard, which runs once a
 # second.
 LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
 # The ramp-up rate is halved if the p90 latency of registrations exceeds this value.
@@ -54,7 +54,9 @@ class _Listed(Struct):
 
 
 def steps(first: int, last: int) -> Iterator[int]:
-    """Yield round sizes from ``first`` to ``last``; below 10,000 at least 50 % apart.
+    """Yield round sizes from ``first`` to ``last``.
+
+    Below 10,000, the sizes are at least 50 % apart.
 
     >>> list(steps(2_000, 22_000))
     [2000, 3000, 5000, 8000, 10000, 12000, 15000, 20000, 22000]
@@ -104,7 +106,10 @@ class Bench:
         self._delays = deque[Tally](maxlen=3)
 
     async def run(self) -> Result:
-        """Run, and remove all instances. Raises Failed if it cannot begin."""
+        """Run the benchmark, then remove its instances.
+
+        Raises Failed if the benchmark cannot begin.
+        """
         result = self._result
         try:
             guard = await self._begin()
@@ -205,7 +210,8 @@ class Bench:
 async def _free_prefix(connection: Connection, prefix: str) -> str:
     """Return a prefix that no running benchmark uses.
 
-    Reuse the names of earlier runs, because the catalog remembers ended services.
+    The names of earlier runs are reused, because the catalog would remember each new
+    name as another ended service.
     """
     for letter in string.ascii_lowercase:
         path = f"/services/{prefix}{letter}-0?status=all&consistent=true"

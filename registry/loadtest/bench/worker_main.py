@@ -65,8 +65,9 @@ class _DelayMeter:
             self.look()
 
     def look(self) -> None:
-        # After a pause, record a delay for every timer tick that was missed. That
-        # matches the latencies, in which every delayed request counts.
+        # After this process was paused, record a delay for every timer tick that it
+        # missed. The delays are then comparable with the latencies, which also count
+        # every delayed request.
         while (late_s := time.monotonic() - self._due_s) >= 0:
             self._platform.tally.record(Series.DELAY, 1_000 * late_s)
             self._due_s += LOOK_S

@@ -37,7 +37,8 @@ LEASES, LEASE_TTL_S, LONGEST_PAUSE_S = 10, 10.0, 8.0
 # The timeout of a lookup at one address. The lookup then tries the next address, as a
 # client library does.
 LOOKUP_TIMEOUT_S = 2.0
-# A client returns to its original address this often, as that replica may be back.
+# This often, a client goes back to its original address, in case that replica has
+# recovered.
 RETURN_S = 2.0
 RETRY_S = 0.2
 # HTTP statuses that no fault of a replica can explain. They end the drill.
@@ -113,7 +114,7 @@ class Clients:
         await asyncio.wait(self._watchers)
 
     async def check(self) -> bool:
-        """Do the final reads of writes and leases. False if no replica could answer."""
+        """Read the writes and leases a last time. False if no replica answered."""
         has_read = False
         for number in self._lanes:
             with suppress(Failed):
@@ -191,8 +192,9 @@ class Clients:
         self._has_written.set()
 
     async def _read_after_write(self, connection: Connection) -> None:
-        """Read right after a write, when a stale read is most likely."""
-        # Add jitter, or the read would always follow a write at the same replica.
+        """Read right after a write, because a stale read is most likely then."""
+        # Add jitter. Without it, each read would follow a write that went to the same
+        # replica.
         await asyncio.sleep(random.uniform(0, len(self._lanes) / WRITES_PER_S))
         if not self._is_stopping:
             self._has_written.clear()

@@ -15,9 +15,10 @@ from registry.support.wording.enumerations import listed
 from registry.wire.cluster import LEADER_SILENT, Cluster
 
 QUIET_S = 3.0
-# How long to wait for further signs of trouble if a former leader has not been seen to
-# go away. A stopping leader hands over first, and then looks healthy while its clients
-# leave. systemd and Kubernetes give it this long to stop.
+# How long to wait for further signs of trouble if a replica has lost the leadership,
+# but has not become unavailable yet. A stopping leader first hands over the leadership,
+# and then looks healthy while its clients leave. systemd and Kubernetes give it this
+# long to stop.
 STOP_S = 30.0
 # A member counts as away after this much silence. Followers send each other a message
 # every second.

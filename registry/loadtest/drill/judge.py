@@ -80,7 +80,7 @@ class Writes:
                 self._note(number, "removal", is_missed=number in removed)
 
     def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
-        """Return the lost writes, or else the writes that stale reads missed."""
+        """Return the lost writes if ``is_lost``, else those that stale reads missed."""
         return [write for write, lost in self._missed.items() if lost == is_lost]
 
     def _note(self, number: int, kind: str, *, is_missed: bool) -> None:

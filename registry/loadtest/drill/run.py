@@ -31,8 +31,8 @@ class Plan(Struct, frozen=True):
     prefix: str
     faults: float
     seconds: float
-    # The timeout for ``command``, which causes a fault. The replicas then get the same
-    # time to recover.
+    # The timeout for ``command``, which causes a fault. After the command, the replicas
+    # get this long again to recover.
     patience_s: float
     command: Sequence[str] = ()
 
@@ -81,7 +81,7 @@ class Drill:
         self._faults = self._clients.faults
 
     async def run(self) -> Result:
-        """Run, judge, and remove all instances."""
+        """Run the drill, judge its results, and remove its instances."""
         clients, doubt = self._clients, ""
         clients.start()
         try:

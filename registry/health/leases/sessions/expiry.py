@@ -187,7 +187,10 @@ class SessionExpiry(Listener, KeysListener):
         return not all(is_intact(catalog, tie) for tie in session.terms.ties)
 
     async def _end(self, due: list[str]) -> None:
-        """End the due items that were not renewed, as many as fit in one command."""
+        """End the due sessions and lock-delays, as many as fit in one command.
+
+        Sessions that were renewed meanwhile are skipped.
+        """
         store, now_s = self._keys.store, self._now_s()
         silent, failed, delays = [], [], []
         ending: list[Session] = []

@@ -64,7 +64,7 @@ def require_room(tokens: Entries) -> None:
 
 
 def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
-    """Start a new lifetime now. A ``life_ms`` of 0 means that it never expires."""
+    """Start the token's lifetime anew. With ``life_ms`` 0, it never expires."""
     return replace(token, life_ms=life_ms, expires_ms=life_ms and now_ms + life_ms)
 
 
@@ -125,7 +125,8 @@ def rotated(
 ) -> Entries:
     """Give ``new`` the permissions and the lifetime of the secrets that it replaces.
 
-    Secrets that earlier rotations replaced also expire by the end of the overlap.
+    Older secrets, which were replaced by earlier rotations, also expire by the end of
+    the overlap.
     """
     now_ms, sha256 = new.created_ms, new.entry.sha256
     current = [one for one in present if one.entry.sha256 and not one.replaced_ms]

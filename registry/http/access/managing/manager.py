@@ -3,8 +3,9 @@
     are all files ready? -> barrier -> authorize -> compare and set -> confirm
                                            ^-- on a conflict --/
 
-A removal, and a rotation without an overlap, are how a leaked secret is revoked. So
-these two skip the first step, and work whatever the members' tokens files contain.
+The first step checks that every member's tokens file allows cluster tokens. A leaked
+secret is revoked by a removal, or by a rotation without an overlap. So these two
+operations skip the first step, and work whatever the members' tokens files contain.
 """
 
 import asyncio
@@ -285,8 +286,8 @@ class TokenManager:
     ) -> int:
         """Replace a name's entries. Return the number of removed entries.
 
-        After a conflict this replica has applied the other write, so a retry needs no
-        barrier.
+        If the edit conflicts with another write, it is retried. This replica has
+        applied the other write by then, so the retry needs no read barrier.
         """
         for _ in range(MAX_TRIES):
             by.judge()

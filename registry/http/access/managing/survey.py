@@ -20,7 +20,7 @@ from registry.wire.tokens import Token, TokenList
 # How long a member may take to apply a write, and how long to answer a query.
 APPLY_S, ANSWER_S = 1.0, 1.5
 MAX_NAMES = 10
-# A page ends after the entry that exceeds this size.
+# A page ends with the entry that takes the page over this size.
 MAX_PAGE_BYTES = 128 * 1024
 _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
 
@@ -51,8 +51,8 @@ class Confirmation(Struct):
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The token names under which the member's tokens file admits the clients of the
-    # affected entries.
+    # The token names that the member's tokens file gives to the clients of the entries
+    # that the write affects.
     names: list[str]
 
 
@@ -106,14 +106,16 @@ class TokenSurvey:
     async def page(self, wanted: TokenPageQuery) -> TokenList:
         """Return one page of the cluster's tokens, merged with the members' files.
 
-        The cluster and each file supply one sorted page. The merged page stops at the
-        lowest last entry of the pages that have a continuation, so no entry is skipped.
+        The cluster and each file supply one sorted page. Some of these sources have
+        more entries after their page. The merged page ends where the first of those
+        pages ends, so that no entry is skipped.
         """
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
         store = self._context.catalog.tokens
         own = await self._page(wanted, list(store.by_identity.values()))
-        # Members may have the same entry with different permissions.
+        # Group the members by the whole encoded row, since their files may give the
+        # same entry different permissions.
         members: defaultdict[bytes, list[str]] = defaultdict(list)
         for member, page in files.items():
             for encoded in dict.fromkeys(map(encode, page.rows)):
