@@ -17,7 +17,7 @@ _FAR_AWAY = (("192.0.2.1", 9), ("2001:db8::1", 9))
 
 
 def is_in_container() -> bool:
-    """True if the host name is that of a container, and not of a machine."""
+    """True in a container, where the host name is not that of the machine."""
     marks = ("/.dockerenv", "/run/.containerenv")
     return "KUBERNETES_SERVICE_HOST" in os.environ or any(map(os.path.exists, marks))
 
@@ -25,8 +25,8 @@ def is_in_container() -> bool:
 async def own_address(urls: Sequence[str]) -> str:
     """Return this machine's source address towards the registry, or '' if unknown.
 
-    On a replica's own machine, that address is a loopback address, so the source
-    address of the default route is used instead.
+    If a replica runs on this machine, that address is a loopback address. In that case
+    the source address of the default route is used instead.
     """
     found = [one for one in await own_addresses(urls) if not is_loopback(one)]
     found = found or list(filter(None, map(Network().address_towards, _FAR_AWAY)))

@@ -3,8 +3,8 @@
 1. The reconciler writes only while the source has a complete, current list.
 2. New copies are written before old ones end, so that a service that moves is never
    empty. But a former leader loses its tag first, so that there are never two leaders.
-3. If the registry refuses a new copy, the old copies that it may have been meant to
-   replace stay, unless the source reports the new copy as unhealthy.
+3. If the registry refuses a new copy, the reconciler keeps the old copies that the new
+   one might replace, unless the source reports the new copy as unhealthy.
 4. The reconciler keeps no state on disk. The response to each report has a checksum of
    the copies. If that is not the expected checksum, the reconciler reads the copies
    again. So it notices a restore, a copy that was deregistered, and a write with an
@@ -98,7 +98,7 @@ class Reconciler:
         return [*self.listing.problems, *self._duplicates, *refusals, *no_room]
 
     async def report(self, *, is_stopping: bool = False) -> None:
-        """Renew the lease, or take it. Refused while another process has it."""
+        """Renew or acquire the sync's lease, unless another process holds it."""
         source, problems, now_s = self._source, self._own_problems(), time.monotonic()
         report = {
             "kind": source.kind,
@@ -207,8 +207,8 @@ class Reconciler:
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
-        # A report sent in between may have read the copies again, and replaced
-        # ``known``.
+        # A report that was sent during these writes may have reloaded the copies, and
+        # so replaced ``known``.
         self._is_in_step = self.known is copies
 
     def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
@@ -220,7 +220,8 @@ class Reconciler:
     def _is_up_to_date(self, known: Copy, wanted: WantedInstance) -> bool:
         """True if the copy need not be written again."""
         is_same = known.digest == wanted.digest
-        # Ignore the machine in a dry run, which may run on another machine.
+        # In a dry run, do not compare the copy's machine: the dry run may be on a
+        # different machine than the real sync.
         if not is_same or self._is_dry_run or known.machine is msgspec.UNSET:
             return is_same
         if not wanted.machine:
@@ -249,7 +250,7 @@ class Reconciler:
     def _without_rivals(
         self, wanted: dict[str, WantedInstance], listing: SourceListing
     ) -> dict[str, WantedInstance]:
-        """Leave out wanted copies that would take the id of a kept copy."""
+        """Leave out wanted copies that have the id of a copy that must be kept."""
         kept = {
             service_id
             for service_id, known in self._known_in(listing).items()
@@ -266,8 +267,8 @@ class Reconciler:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.health_problem:
-                # If the catalog is full, do not keep the former copies: they must make
-                # room for the new copy.
+                # The copies that a refused copy would replace normally stay. If the
+                # catalog is full, they are removed to make room for the new copy.
                 is_full = remark.code in _FULL
                 undecided |= {one.service_id} if is_full else _traits(one.as_copy())
         return [
@@ -317,9 +318,9 @@ class Reconciler:
     async def _write(
         self, put: Sequence[WantedInstance], ids: Sequence[str], crashed: str = ""
     ) -> list[CopyRemark]:
-        # Use the term from before the report below. If the term changes, another
-        # process may have written a newer list, so this batch is outdated and must be
-        # refused.
+        # Read the term before sending the report below, which may change it. If the
+        # term changes, another process may have written a newer list. This batch is
+        # then outdated, and the old term makes the registry refuse it.
         term = self._term
         if time.monotonic() >= self.report_due_s:
             await self.report()

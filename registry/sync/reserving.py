@@ -38,7 +38,7 @@ class Reserved:
         self._tried.clear()
 
     async def look(self, target: TargetRegistry, sync: str) -> None:
-        """Read the names without a report, as a dry run must."""
+        """Read the names without sending a report, which a dry run must not send."""
         with suppress(Refused):  # A replica of 0.3.0 has no reserved names.
             self.owners = await target.names(sync)
 

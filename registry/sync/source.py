@@ -29,8 +29,8 @@ class Source(ABC):
     max_logged = sys.maxsize
 
     def __init__(self, name: str) -> None:
-        # The name of the sync. If it is empty, ``follow`` sets it once, before its
-        # first call of ``changed``.
+        # The name of the sync. If the name is empty, ``follow`` sets it once, before it
+        # first calls ``changed``.
         self.name = name
         # Distinguishes two sources that got the same name by mistake. Empty if unknown.
         self.identity = ""
@@ -51,7 +51,7 @@ class Source(ABC):
 
     @abstractmethod
     def listing(self) -> SourceListing:
-        """Return the present list, without I/O. One call may follow many changes."""
+        """Return the current list, without I/O. One call may cover many changes."""
 
     def partial_listing(self) -> SourceListing:
         """Like ``listing``, but may omit what is unchanged since the last listing."""
@@ -60,7 +60,7 @@ class Source(ABC):
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return the copies that must lose the tag ``leader``, without that tag."""
+        """Return the copies that must lose the tag ``leader``, minus the tag."""
         return []
 
     def report_fields(self) -> dict[str, object]:
@@ -76,18 +76,18 @@ class Source(ABC):
         return
 
     def changed(self) -> None:
-        """Say that ``listing`` is complete and current."""
+        """Signal that ``listing`` is now complete and current."""
         self.error = ""
         self.updated.set()
 
     def failed(self, cause: str) -> None:
-        """Say why the source cannot be read, and what to do."""
+        """Signal that the source is unreadable. ``cause`` says why, and what to do."""
         self._note_failure()
         self.error = cause
         self.updated.set()
 
     def outdates(self, copies: Iterable[Copy]) -> bool:
-        """True if the part that cannot be read has one of these copies."""
+        """True if any of these copies comes from the source's unreadable part."""
         return True
 
     def failed_in_part(self, cause: str) -> None:

@@ -35,7 +35,7 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     digest: str
     # The names and addresses of the sync's machine, if the instance runs there.
     machine: tuple[str, ...] = ()
-    # Further fields of the copy, which only a link has.
+    # Additional fields of the copy. Only the copies of a link have them.
     more: Mapping[str, object] = {}
 
     @classmethod
@@ -63,12 +63,15 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
         return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
 
     def on(self, *machine: str) -> Self:
-        """Return this instance with its machine's names added, except empty ones."""
+        """Return this instance, with ``machine`` set to these names and its host.
+
+        Empty names are left out.
+        """
         names = map(host_value, filter(None, (*machine, str(self.body["host"]))))
         return msgspec.structs.replace(self, machine=tuple(dict.fromkeys(names)))
 
     def as_copy(self) -> Copy:
-        """Return the copy that the registry lists once it has accepted this one."""
+        """Return the ``Copy`` that the registry shows after accepting this instance."""
         name, host, port = map(self.body.get, ("name", "host", "port"))
         if datacenter := datacenter_of(self.service_id):
             name = remote_name(str(name), datacenter)
@@ -118,19 +121,21 @@ class SourceListing:
     wanted: Sequence[WantedInstance]
     # What an operator should fix, each with its place and cause.
     problems: Sequence[str] = ()
-    # Returns True for an origin whose state is unknown, such as a broken file. Its
-    # copies stay. The argument is the origin as ``stored`` shortens it.
+    # Returns True for an origin whose state is unknown, such as a broken file. The
+    # copies from that origin are kept. The argument is the origin after ``stored`` has
+    # shortened it.
     keeps: Callable[[str], bool] = lambda _origin: False
     # Remarks for the log, such as a field that has no effect.
     warnings: Sequence[str] = ()
-    # Maps each service name to the part of the source, such as a namespace, for which
-    # it is to be reserved.
+    # The service names to reserve. Maps each name to its owner: a part of the source,
+    # such as a namespace.
     owners: Mapping[str, str] = field(default_factory=dict)
     # Given the origin of a copy that ends, describes how its program crashed. Returns
     # '' for a clean stop.
     crash_of: Callable[[str], str] = lambda _origin: ""
-    # True for an origin whose wanted instance lacks fields that its existing copy may
-    # have. That copy is replaced only if its health has changed.
+    # Returns True for an origin whose wanted instance is incomplete, so that the
+    # existing copy may have more fields. The existing copy is then replaced only if the
+    # instance's health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
     # The ids that this listing covers, or None for all. See ``partial_listing``.
     only: Collection[str] | None = None

@@ -3,10 +3,12 @@
     applied -> waiting -> written -> safe on disk -> Shipped    if the log is shipped
                        -> written                               otherwise
 
-Every replica gets the same events, and only the leader writes them. If the log is
-shipped, the catalog keeps each event until it is on disk in the leader's spool. So a
-new leader can begin with the events that its predecessor may have lost. An event that
-is written twice has the same ``event_id`` and ends up as one row.
+The diagram shows the stages of an event. `Shipped` is the command that tells the
+catalog which events it no longer needs to keep. Every replica gets the same events, and
+only the leader writes them. If the log is shipped, the catalog keeps each event until
+it is on disk in the leader's spool. So a new leader can begin with the events that its
+predecessor may have lost. An event that is written twice has the same ``event_id`` and
+ends up as one row.
 """
 
 import asyncio
@@ -90,7 +92,7 @@ class CatalogEventLogger(Listener):
         *,
         logs_registrations: bool = True,
     ) -> None:
-        """``write`` gets each event, and its id if the log is shipped.
+        """``write`` gets each event. If the log is shipped, it also gets an id.
 
         ``make_safe`` returns True once everything written survives the end of this
         process and of its machine. It is None if the log is not shipped.
@@ -114,7 +116,11 @@ class CatalogEventLogger(Listener):
         machine.log_registrations(is_on=False)
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader rereads events."""
+        """Do nothing.
+
+        Only followers get snapshots, and a follower rereads the events when it becomes
+        the leader.
+        """
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
         if events and self._leads:
@@ -166,7 +172,8 @@ class CatalogEventLogger(Listener):
                 self._written_upto = position if is_whole else position - 1
                 self._has_written.set()
                 if unsafe >= MAX_UNSAFE and self._make_safe is not None:
-                    # Otherwise the spool's queue would overflow.
+                    # Wait until the lines are on disk, or the spool's queue would
+                    # overflow.
                     await self._make_safe()
                     unsafe = 0
                 if waiting:

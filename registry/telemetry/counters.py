@@ -1,4 +1,4 @@
-"""What a replica counts, as plain numbers on the event loop (I3).
+"""A replica's counters: plain numbers that only the event loop changes.
 
 Counting is one addition without a lock. `metrics.py` shows the numbers when they are
 scraped. Every label has a bounded number of values: routes are templates, and causes,
@@ -65,7 +65,7 @@ class Latencies:
         return [*found, ("+Inf", below + self._counts[-1])]
 
 
-# Values of a metric's labels -> number.
+# Maps each combination of a metric's label values to its count.
 Counts = dict[tuple[str, ...], int]
 Histogram = dict[tuple[str, ...], Latencies]
 
@@ -105,7 +105,9 @@ class Counters:
         self._task_failed_s = -inf
 
     def _count(self, name: str) -> Counts:
-        # Start known series at 0, or Prometheus would miss their first increase.
+        # Create a counter with its known series at 0.
+        #
+        # Without the zeros, Prometheus would miss the first increase of each series.
         known = [(value,) for value in KNOWN_VALUES.get(name, ())]
         keys = known if labels_of(name) else [()]
         counts = self.counts[name] = dict.fromkeys(keys, 0)
@@ -187,7 +189,7 @@ class Counters:
         _add(self._eviction_holds)
 
     def observe_opinion(self, result: str) -> None:
-        """Count one probe that was repeated by, or for, another replica."""
+        """Count one repeated probe that gives a replica a second opinion."""
         _add(self._opinions, result)
 
     def observe_revivals(self, count: int) -> None:

@@ -178,8 +178,8 @@ def timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# Cache several different seconds, as events carry times from different replicas'
-# clocks.
+# Cache more than one second's text, as events carry times from the clocks of different
+# replicas.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")

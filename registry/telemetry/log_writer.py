@@ -73,8 +73,8 @@ class LineWriter:
         with self._changed:
             held = len(self._queue) + self._writing
             full = held >= self._max_lines or self._bytes + len(data) > self._max_bytes
-            # After a loss, drop all lines until the loss is reported, so that the
-            # report marks the exact place of the gap.
+            # After dropping a line, drop all further lines until the loss is reported.
+            # That way, the report marks the exact place of the gap.
             if self._dropped or (held and full):
                 self._dropped += 1
                 self.dropped += 1
@@ -100,7 +100,10 @@ class LineWriter:
         return not (self._queue or self._writing or self._dropped)
 
     def _is_half_empty(self) -> bool:
-        """True if half the queue is free, so that one line can report a whole loss."""
+        """True if at least half of the queue is free.
+
+        A loss is reported only then, so that one line covers the whole loss.
+        """
         return (
             len(self._queue) <= self._max_lines // 2
             and self._bytes <= self._max_bytes // 2
@@ -140,7 +143,7 @@ class LineWriter:
                 time.sleep(self._gather_s)
 
     def _try_to_write(self, batch: bytes) -> bool:
-        """Write lines, after a report of those that the stream refused before."""
+        """Write a batch. If the stream refused earlier lines, report that first."""
         if self._refused:
             # Begin with a line break, as the stream may have accepted half a line.
             batch = b"\n" + self._loss(self._refused) + batch

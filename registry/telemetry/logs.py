@@ -139,7 +139,10 @@ class LineSink:
         *,
         threshold: int = logging.NOTSET,
     ) -> None:
-        """``threshold`` filters ``write_known``. Loggers filter their own events."""
+        """``threshold`` is the minimum level for ``write_known``.
+
+        Other events need no threshold here, as their loggers have filtered them.
+        """
         self._renderer = renderer
         self._put = put
         self.threshold = threshold
@@ -189,7 +192,7 @@ class LineSink:
 
 
 class LibraryHandler(logging.Handler):
-    """Writes the records of libraries' standard loggers as our lines."""
+    """Writes the records of libraries' standard loggers in our log format."""
 
     def __init__(self, sink: LineSink) -> None:
         super().__init__()
@@ -219,4 +222,4 @@ def _is_terminal(stream: TextIO) -> bool:
 
 
 def _no_logger(*_args: object) -> None:
-    """LineSink has written the line already, so no logger follows it."""
+    """Return no logger. None is needed, as LineSink writes each line itself."""

@@ -13,7 +13,8 @@ COUNTER = "counter"
 GAUGE = "gauge"
 HISTOGRAM = "histogram"
 
-# Kind, help, and the names of the labels, separated by spaces.
+# A metric's kind, its help text, and optionally its label names. The label names are
+# separated by spaces.
 Row = tuple[str, str] | tuple[str, str, str]
 
 # The group of metrics that `services_text` writes. Each of its metrics has a label.
@@ -527,7 +528,10 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
 
 
 def row_of(name: str) -> Row:
-    """Return a metric's row, or a placeholder, so that the scrape does not fail."""
+    """Return a metric's row. An unknown metric gets a placeholder row.
+
+    That keeps an unknown metric from failing the scrape.
+    """
     kind = COUNTER if name.endswith("_total") else GAUGE
     return METRICS.get(name) or (kind, "Not described")
 

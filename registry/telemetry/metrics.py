@@ -37,13 +37,13 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 # message at least once a second.
 PEER_SILENT_S = 5.0
 # A service in panic mode is not counted in `registry_panic` if a failover takes its
-# calls. A scrape checks that for at most this many services, as it cannot yield to the
-# event loop.
+# calls. A scrape checks at most this many services for a failover, because a scrape
+# cannot yield to the event loop.
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
 # Returns the values of labelled metrics, by metric name and then by label value. If a
-# metric has several labels, that key is a tuple.
+# metric has several labels, the inner key is a tuple of their values.
 Families = Callable[[], Mapping[str, Mapping[Any, float]]]
 HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
 
@@ -66,15 +66,15 @@ class Metrics(Counters, Collector):
         ProcessCollector(registry=self._registry)
 
     def register_source(self, *sources: Source) -> None:
-        """Add numbers by metric name, which are read at each scrape."""
+        """Add functions that return values by metric name. Each scrape calls them."""
         self._sources += sources
 
     def register_families(self, families: Families) -> None:
-        """Add numbers by metric name and by the values of its labels."""
+        """Add a function that returns values by metric name and label values."""
         self._families.append(families)
 
     def register_histogram(self, name: str, histogram: HistogramSource) -> None:
-        """Add a histogram by the values of its labels, which is read at each scrape."""
+        """Add a histogram, keyed by its label values, to be read at each scrape."""
         self._histogram_sources[name] = histogram
 
     def register_settling(self, settle: Callable[[], None]) -> None:
@@ -113,7 +113,8 @@ class Metrics(Counters, Collector):
                 yield _number(name, value)
 
     def _catalog_families(self) -> Iterator[Metric]:
-        # No numbers before this replica has caught up: its catalog may be empty (I10).
+        # Report no instance counts until this replica has caught up, as its catalog may
+        # still be empty (invariant I10 in architecture.md).
         caught_up = self._view().caught_up
         catalog = self._catalog
         seen = {"registry_services_total": catalog.instances.count}
@@ -173,8 +174,8 @@ async def services_text(
 ) -> bytes:
     """Return the metrics of services in the text format.
 
-    They have thousands of series, and prometheus_client cannot yield to the event loop
-    within a metric.
+    This does not use prometheus_client. These metrics have thousands of series, and
+    prometheus_client cannot yield to the event loop within a metric.
     """
     parts = []
     for name, (kind, text, *_) in GROUPS[SERVICES].items():
@@ -198,7 +199,8 @@ def _is_responsive(peer: MemberView) -> bool:
 
 
 def _lags(view: ClusterView, others: Iterable[MemberView]) -> dict[str, int]:
-    # The last known index of a silent replica is old, so its lag would be wrong.
+    # Leave out silent replicas. Their last known index is old, so their lag would be
+    # wrong.
     lags = {one.node_id: view.lag_of(one) for one in others if _is_responsive(one)}
     return {node_id: lag for node_id, lag in lags.items() if lag is not None}
 

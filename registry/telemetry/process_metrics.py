@@ -12,7 +12,7 @@ def metric(name: str, about: str, value: float) -> str:
 
 
 def metric_by(label: str, name: str, about: str, values: Mapping[str, int]) -> str:
-    """Return a metric with a label, whose values must need no escaping."""
+    """Return a metric with one label. The label values are not escaped."""
     lines = [f'{name}{{{label}="{key}"}} {value}\n' for key, value in values.items()]
     return _head(name, about) + "".join(lines)
 

@@ -23,14 +23,14 @@ class AuditRecord(Struct):
     who: str
     remote: str
     request: str
-    # The HTTP status of a change, or the code of an error.
+    # The HTTP status if the request made a change, or else the error code.
     result: str
-    # The other fields of its line in the log, such as ``of_name``.
+    # The other fields of this record's log line, such as ``of_name``.
     details: dict[str, str]
 
 
 class AuditCoverage(Struct):
-    """Which of one replica's records the list includes."""
+    """Says which audit records of one replica are included in the list."""
 
     node_id: str
     # For each requested kind: the list has all matching records after this time.

@@ -2,7 +2,8 @@
 
 import msgspec
 
-# An environment variable rather than an option, so that an older image ignores it.
+# The change is passed in an environment variable rather than an option, so that an
+# older image ignores it.
 VARIABLE = "CHART_CHANGE"
 
 
@@ -14,12 +15,12 @@ class Change(msgspec.Struct, frozen=True, rename="camel"):
     pods: int
     # True if the Helm values set `replicas`. Otherwise the default applies.
     is_count_given: bool
-    # True if the job must make the member list match the pods, and has the permissions
-    # to.
+    # True if the upgrade job must make the member list match the pods, and has the
+    # permissions to do that.
     sets_members: bool
     # A hash of the replicas' pod template.
     revision: str
-    # True if the value `upgradeAnyway` names this revision.
+    # True if the Helm value `upgradeAnyway` names this revision.
     is_forced: bool
     # True if the replicas may get settings from sources that the job cannot read.
     has_other_settings: bool

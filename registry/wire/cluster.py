@@ -9,15 +9,16 @@ from registry.wire.findings import Finding
 from registry.wire.reading import Essential, if_missing
 from registry.wire.times import Time
 
-# The code in ``degraded`` of a replica that has no contact with a leader.
+# The code that a replica reports in ``degraded`` if it has no contact with a leader.
 LEADER_SILENT = "leader_silent"
-# The ``disk_free_bytes`` of a read replica. Null would mean "cannot read its disk", for
-# which the doctor of 0.6.0 exits with 1.
+# The value of ``disk_free_bytes`` for a read replica. Null would mean "cannot read its
+# disk", and would make `registry doctor` of version 0.6.0 exit with 1.
 NEEDS_NO_DISK = 2**53 - 1
 
 HealthStatus = Literal["healthy", "starting", "stopping", "unhealthy"]
 SnapshotReaders = Literal["backup", "discover", "anyone"]
-# How replicas authenticate each other. On loopback, a connection may have neither.
+# How replicas authenticate each other. A loopback connection may use neither a
+# certificate nor a key.
 Credential = Literal["certificate", "key"]
 SecuredBy = Literal["certificate", "key", ""]
 
@@ -50,9 +51,9 @@ class SnapshotSaved(Struct):
 
 
 class Health(Struct, kw_only=True):
-    """The state of the replica, and the numbers of instances.
+    """The state of the replica, and its instance counts.
 
-    Null means not known yet.
+    A count is null if it is not known yet.
     """
 
     status: HealthStatus
@@ -72,14 +73,14 @@ class Member(Struct):
     """A member, as the replica that answers sees it.
 
     `trouble` says why it cannot be reached, or why a new connection would fail.
-    `trouble_codes` say the same for programs, and `certificate_problem` is the part of
-    `trouble` that says why a certificate is refused.
+    `trouble_codes` is the machine-readable form of `trouble`, and `certificate_problem`
+    is the part of `trouble` that says why a certificate is refused.
 
     `secured_by` is what authenticates the connection, and `ip_address` is where the
     connection leads. `greeted` says whether the member has contacted this replica since
     this replica started. `sync_p99_ms` is the 99th percentile of the member's fsync
-    times in the last 5 minutes. `same_tokens` says whether another member has this
-    replica's tokens and permissions. `same_tokens`, `version`, `sync_p99_ms` and
+    times in the last 5 minutes. `same_tokens` says whether the member has the same
+    tokens and permissions as this replica. `same_tokens`, `version`, `sync_p99_ms` and
     `degraded` are empty or null while the member is silent, or if it does not send
     them.
     """
@@ -160,7 +161,7 @@ class ExpiringToken(Struct, frozen=True, gc=False):
 
 
 class TokenUsage(Struct, frozen=True):
-    """A summary of the cluster's tokens, and whether the tokens file supports them.
+    """A summary of the cluster's tokens, and whether the tokens file allows them.
 
     Only administrators get `first_expiring`. `needs_review` is true after a restore.
     """
@@ -172,7 +173,7 @@ class TokenUsage(Struct, frozen=True):
     allowed_by_file: Essential[bool]
     missing_issuers: list[str]
     needs_review: bool
-    # When the backup of the last restore was saved.
+    # When the most recently restored backup was saved.
     backup_saved_at: Time | None = None
 
 
@@ -211,10 +212,10 @@ class Cluster(Struct):
     certificates. `open` is true if other machines need neither a token nor a
     certificate. `raft_security` is what this replica accepts from its peers.
     `client_address` is where the request came from. Only the leader fills
-    `partly_reachable`. `waiting_code` is the code of the sentence in `waiting_for`.
+    `partly_reachable`. `waiting_code` is the machine-readable form of `waiting_for`.
     `outdated_peers` has the sorted ids of the voters that this replica's
-    SERVICE_REGISTRY_PEERS lacks, or lists at an address that they have left.
-    `non_members` has the ids of the replicas that keep connecting, but are not members.
+    SERVICE_REGISTRY_PEERS lacks, or lists with an outdated address. `non_members` has
+    the ids of the replicas that keep connecting, but are not members.
 
     `read_replicas` has the connected read replicas, which are not in `members`. A read
     replica sets `is_read_replica`, names its `feeder`, always lists itself, and shows
@@ -297,7 +298,8 @@ class Access(Struct):
 
     Each list has names, or prefixes that end in `*`. `lock` names locks, `link` names
     datacenters, `read_keys` and `write_keys` name keys, and the others name services.
-    `page_writes` says why the console may not write at this address, or is empty.
+    `page_writes` says why the console may not write at this address, and is empty if it
+    may.
     """
 
     tokens: bool
@@ -316,7 +318,7 @@ class Access(Struct):
 
 
 class SnapshotAccess(Struct):
-    """Who can download snapshots, and which secrets these expose.
+    """Who can download snapshots, and which secrets the snapshots expose.
 
     `readers` is `backup` (tokens with that permission), `discover` (also tokens that
     may discover all services) or `anyone`.

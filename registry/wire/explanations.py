@@ -89,7 +89,8 @@ class Plan(Struct):
     successes: int
     expected_status: int
     lenient: bool | UnsetType = UNSET
-    # The second probe of a lenient check, under the name of its kind.
+    # A lenient check's second probe. It is in the field that is named after the probe's
+    # kind.
     http: str | UnsetType = UNSET
     tcp: str | UnsetType = UNSET
     grpc: str | UnsetType = UNSET
@@ -111,7 +112,7 @@ class Probe(Struct):
 
 
 class Living(Explained, kw_only=True):
-    """A present registration. `check` is null if it has only named `checks`."""
+    """A current registration. `check` is null if it has only named `checks`."""
 
     status: Essential[Status]
     service_name: Essential[str]
@@ -146,8 +147,8 @@ class Found(Registered, kw_only=True):
     """An instance that matches the query.
 
     `service_ids` is present if the instance has several registrations, the oldest
-    first. `client_ids` has the ids that their clients know, where those differ.
-    `app_protocol` says how Envoy calls the instance.
+    first. `client_ids` has the ids by which the clients know these registrations, if
+    those ids are different. `app_protocol` says how Envoy calls the instance.
     """
 
     probes: list[Probe] | UnsetType = UNSET
@@ -192,8 +193,8 @@ class ClientTrouble(Struct, frozen=True, gc=False):
     # Depending on the code: the missing feature, the service of the ended registration,
     # or the kind of request that was meant for another cluster.
     subject: str
-    # The ended or unknown id, and in ``owner`` the address of the client that
-    # registered it.
+    # ``service_id`` is the id that has ended or is unknown. ``owner`` is the address of
+    # the client that registered that id.
     service_id: str
     owner: str
     count: int
@@ -210,7 +211,8 @@ class IgnoredCheck(Struct, frozen=True, gc=False):
 class ReusedAddress(Struct, frozen=True, gc=False):
     """An instance of `name` that may be dead.
 
-    The service `newer` now has its address, and may be what answers its checks.
+    The service `newer` now has the instance's address, so `newer` may be answering the
+    instance's checks.
     """
 
     address: str

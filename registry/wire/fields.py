@@ -36,7 +36,7 @@ SERVICE_ID = re.compile(limits.SERVICE_ID_PATTERN)
 # These two also match the names and ids of remote instances, such as `shop@west`.
 ANY_NAME = re.compile(limits.NAME_PATTERN + SUFFIX_PATTERN)
 ANY_ID = re.compile(limits.SERVICE_ID_PATTERN + SUFFIX_PATTERN)
-# What Eureka and Spring, Consul, gRPC and health+json call healthy.
+# The words that mean "healthy" in Eureka, Spring, Consul, gRPC and health+json.
 HEALTHY_WORDS = ("up", "ok", "pass", "passing", "serving")
 
 _BREAKS = str.maketrans("\t\n\v\f\r", "     ")
@@ -90,7 +90,8 @@ class Field[Value]:
     about: str = ""
     _: KW_ONLY
     is_required: bool = False
-    # Empty values that mean the same as null, as serializers write them for "not set".
+    # Empty values that are treated like null, because some serializers write them for
+    # "not set".
     unset: tuple[object, ...] = ()
     # Further documented names of this field.
     aliases: tuple[str, ...] = ()
@@ -135,11 +136,13 @@ class Reading(Struct, gc=False):
 def reordered[Row: Field[Any]](
     table: Sequence[Row], *first: str | Row
 ) -> tuple[Row, ...]:
-    """Return a table that begins with these rows, or the rows with these names.
+    """Return the table with the rows in ``first`` moved to the front.
 
-    A request can need two orders of its rows, and clients can depend on both. Generated
-    code follows the order in the OpenAPI document, and an error names the first wrong
-    field in the order of the checks.
+    Each item of ``first`` is a row, or the name of a row.
+
+    A request's rows may be needed in two orders, and clients can depend on both.
+    Generated code follows the order in the OpenAPI document. An error names the first
+    wrong field in the order in which the fields are checked.
     """
     by_name = {field.name: field for field in table}
     rows = [by_name.pop(row) if isinstance(row, str) else row for row in first]
@@ -250,7 +253,7 @@ def matching(pattern: re.Pattern[str], rule: str) -> Kind[str]:
 def one_of[Word: str](
     words: Iterable[Word], meant: Callable[[str], str | None] = str
 ) -> Kind[Word]:
-    """Return the kind of one of these words. ``meant`` corrects other spellings."""
+    """Return a kind that accepts these words. ``meant`` corrects spellings."""
     known: dict[str | None, Word] = {word: word for word in words}
     rule = f"must be one of {', '.join(word or '(empty)' for word in known)}"
 
@@ -325,7 +328,7 @@ def _flag(value: object, field: str, _: object) -> bool:
 FLAG = Kind(_flag, {"type": "boolean"})
 STRING = Kind(lambda value, field, _: string(value, field), {"type": "string"})
 SERVICE = matching(NAME, limits.NAME_RULE)
-# Reads also take the name of another datacenter's service.
+# For reads, which also accept the name of another datacenter's service.
 ANY_SERVICE = matching(ANY_NAME, f"{limits.NAME_RULE}; @DATACENTER may follow")
 
 
@@ -352,7 +355,7 @@ def kind_of(value: object) -> str:
 
 
 def unfilled(value: object) -> str:
-    """Return an addition to an error if the value is a template's placeholder."""
+    """Return a suffix for an error message if the value is a placeholder."""
     is_placeholder = isinstance(value, str) and placeholder_in(value)
     return ": it is a placeholder that was not replaced" if is_placeholder else ""
 
@@ -381,7 +384,7 @@ def printable(value: object, field: str, max_length: int) -> str:
 
 
 def remark(value: str, max_length: int) -> str:
-    """Return a text for people as one line, with invisible characters made visible."""
+    """Return a free text as one line, with invisible characters escaped."""
     return visible(value.translate(_BREAKS))[:max_length]
 
 

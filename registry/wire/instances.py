@@ -21,8 +21,9 @@ class Written(Struct):
 class HostWritten(Struct):
     """The number of instances on the host that were changed.
 
-    `none_healthy` has up to 100 of its services that have no healthy instance here. It
-    is missing if the replica could not determine them in time.
+    `none_healthy` names up to 100 of the host's services that have no healthy instance
+    here. The field is missing if the replica could not determine those services in
+    time.
     """
 
     host: str
@@ -126,9 +127,10 @@ class Routing(Struct):
     `policy` omits `breaker` and all defaults, and is null if nothing is left.
     `starting` has the milliseconds since each address in slow start became available.
     `vacated` has each `[host, port]` at which a failover must not call a remote
-    instance. `breaker` has `error_statuses` and `ignore_statuses`, unless they are the
-    defaults. `breaker_settings` has all changed fields of the policy's `breaker`. The
-    policy's `timeout_ms` and `explicit` are top-level fields, too.
+    instance. The top-level `breaker` has the policy's `error_statuses` and
+    `ignore_statuses`, unless they are the defaults. `breaker_settings` has all changed
+    fields of the policy's `breaker`. The policy's `timeout_ms` and `explicit` are
+    top-level fields, too.
     """
 
     service_name: str
@@ -157,8 +159,9 @@ class Explained(Shown, kw_only=True):
 class Registered(Explained, kw_only=True):
     """A registration, with the status of its instance.
 
-    `client_id` is there if its client knows it by another id, and
-    `instances_at_address` if its service has several instances at that address.
+    `client_id` is present if the client knows the registration by another id.
+    `instances_at_address` is present if the service has several instances at the
+    registration's address.
     """
 
     # No version sends these two fields, but they stay because generated clients have

@@ -7,7 +7,7 @@ from registry.wire.times import Time
 
 
 class KeyFolder(Struct):
-    """The keys that the client may read in a folder and below it."""
+    """A folder, with the number of readable keys in it and its subfolders."""
 
     name: str
     key_count: int
@@ -45,8 +45,8 @@ class Keys(Struct):
 class KeySession(Struct):
     """A session. `owner` is the name of the token that has created it.
 
-    `owner` is `another client` unless the reader's token has that name, may discover a
-    service of that name, or may write the session's keys.
+    `owner` is hidden as `another client` unless the reader's token has that name, may
+    discover a service of that name, or may write the session's keys.
 
     The session holds `key_count` keys. `keys` has the first ten readable ones.
     """

@@ -1,4 +1,4 @@
-"""The responses that show what fills the shared limits, and that remove it."""
+"""The responses for finding and purging what fills the shared limits."""
 
 from typing import Literal
 
@@ -31,8 +31,8 @@ class PurgePreview(Struct):
 
     The entries in `in_use` also match, but are selected only with `force`. `unnumbered`
     has the selected entries without a number after the prefix. `services` has the
-    services that would lose an entry, and `called` has those of these services that
-    have had a caller lately.
+    services that would lose an entry, and `called` has the ones among them that have
+    had a caller lately.
     """
 
     index: Essential[int]

@@ -11,8 +11,8 @@ FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
 ]  # fmt: skip
-# A name must account for at least this share of a limit's growth, or use, to suggest a
-# leak.
+# A name suggests a leak if it accounts for at least this share of the growth of a
+# limit's use. If the growth is not known, its share of the total use counts.
 LEAK_SHARE = 0.25
 
 
@@ -21,11 +21,12 @@ class LimitUse(Struct, frozen=True, gc=False):
 
     Once 80 % of the limit is used, `filler` says what fills it: a name, or a prefix
     that ends with `*`. For sessions, `filler` is their `Name`, or else their node. It
-    is never a token's name. `filler_share` is its estimated share of `used`. For the
-    replicated state, the filler is the name that dominates the latest growth, or else
-    the name that uses the most. `growth_share` is its share of that growth. For a limit
-    of one replica, the filler is the name that uses the most, and `growth_share` is
-    null.
+    is never a token's name. `filler_share` is the filler's estimated share of `used`.
+
+    For a limit on the replicated state, the filler is the name that dominates the
+    latest growth, or else the name that uses the most. `growth_share` is the filler's
+    share of that growth. For a limit of one replica, the filler is the name that uses
+    the most, and `growth_share` is null.
     """
 
     limit: Essential[str]
@@ -38,6 +39,6 @@ class LimitUse(Struct, frozen=True, gc=False):
 
     @property
     def looks_like_leak(self) -> bool:
-        """True if the filler's share is large enough to suggest a leak."""
+        """True if ``filler`` has a large enough share to suggest a leak."""
         share = self.filler_share if self.growth_share is None else self.growth_share
         return share >= LEAK_SHARE

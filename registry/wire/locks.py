@@ -11,15 +11,15 @@ from registry.wire.reading import Essential
 class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One lock. While it is delayed, the fields are those of its former holder.
 
-    `client` is the name of the holder's token. In an election, it is `another client`
-    unless the reader may discover that name, or register the service.
+    `client` is the name of the holder's token. In an election, that name is replaced by
+    `another client` unless the reader may discover that name, or register the service.
     """
 
     name: Essential[str]
     state: Essential[Literal["held", "delayed", "free"]]
     # The fencing token. Each later grant has a higher one.
     fence: int | None = None
-    # What the holder calls itself. Its id is never shown.
+    # The name that the holder has given itself. The holder's id is never shown.
     holder: str | None = None
     client: str | None = None
     ttl_seconds: float | None = None

@@ -14,7 +14,8 @@ from registry.wire.times import Time
 class Usage(Struct):
     """What is on a machine. `lost` instances have crashed or expired in the last hour.
 
-    `services` and `zones` have the first 200 names, also of lost instances.
+    `services` and `zones` each have the first 200 names, including those of lost
+    instances.
     """
 
     has_record: bool
@@ -29,7 +30,7 @@ class Usage(Struct):
 class MachineSummary(Struct):
     """A machine. `services` are those that its checks and its maintenance cover.
 
-    `taken_off` counts the instances that it keeps out of the list.
+    `taken_off` counts the instances that are unlisted because of this machine.
     """
 
     name: str
@@ -98,7 +99,7 @@ class MachineWritten(Struct):
 
 
 class FailingHost(Struct):
-    """The failing instances of a host, and those that it has lost.
+    """A host, with the numbers of its failing and of its lost instances.
 
     `lost_services` and `lost_zones` have the first 50 names.
     """

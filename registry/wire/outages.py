@@ -97,8 +97,9 @@ class ServiceCallers(Struct):
     """A service's callers, and the services that it calls.
 
     `has_more` is true if the list is incomplete because of a limit. `policy_failover`
-    is the service to which its policy now sends its ordinary calls. `notes` are for
-    people, and mention Eureka and DNS only where callers use them.
+    is the service that currently gets this service's ordinary calls, because of the
+    policy. `notes` are for people, and mention Eureka and DNS only where callers use
+    them.
     """
 
     service_name: str
@@ -117,7 +118,7 @@ class ServiceCallers(Struct):
 
     @property
     def count(self) -> int:
-        """The number of callers, with those that the token may not discover."""
+        """The number of callers, including those that the token may not discover."""
         return len(self.callers) + self.hidden_callers
 
 
@@ -131,7 +132,7 @@ class Edge(Struct):
 
 
 class Edges(Struct):
-    """Pairs of a caller and a service. `total` counts also those beyond the limit."""
+    """Pairs of a caller and a service. `total` includes pairs beyond the limit."""
 
     dependencies: list[Edge]
     total: int
@@ -140,8 +141,9 @@ class Edges(Struct):
 class Dismissed(Struct):
     """A service whose problems were dismissed. `health` is its state afterwards.
 
-    If the service had no leader, it is no longer expected to have one, until an
-    instance leads again. A service that lists instances may still have other problems.
+    If the service had no leader, the registry stops expecting a leader until an
+    instance becomes the leader again. A service that lists instances may still have
+    other problems.
     """
 
     service_name: str

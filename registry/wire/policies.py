@@ -21,7 +21,7 @@ class PolicyHeader(Struct):
 
 
 class OwnPolicy(Struct):
-    """A `policy` without its defaults, and its `etag` for `If-Match`.
+    """A `policy` with default values omitted, and its `etag` for `If-Match`.
 
     If its last route is the split of a release, `release` has the released version.
     `applied` is the default route (the one without a `match`) that `registry apply`
@@ -47,20 +47,20 @@ class OwnPolicies(Struct):
 
 
 class AppliedRoute(Struct):
-    """`applied` is the route that `registry apply` recorded, in a policy's form."""
+    """`applied` is the route that `registry apply` recorded, written as a policy."""
 
     applied: Essential[dict[str, Any]]
 
 
 class ChangeOfPolicy(Struct):
-    """One change, and the resulting `policy`. Null stands for the defaults.
+    """One change, and the resulting `policy`. A null policy means the defaults.
 
-    `by` is the name of a token or an address, or empty if it is not known. It is
-    `another client` unless the reader may discover that name, or set the policy.
-    `is_automatic` means that the leader has adapted the split of a release. For an
-    undo, `restores` is the position of the policy that was restored. The oldest item in
-    the list is the state before the other changes. If that state is the defaults, its
-    `position` may be 0, and `at` null.
+    `by` is the name of a token or an address, or empty if it is not known. That name is
+    replaced by `another client` unless the reader may discover that name, or set the
+    policy. `is_automatic` means that the leader has adapted the split of a release. For
+    an undo, `restores` is the position of the policy that was restored. The oldest item
+    in the list is the state before the other changes. If that state is the defaults,
+    its `position` may be 0, and `at` null.
     """
 
     position: Essential[int]

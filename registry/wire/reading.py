@@ -3,9 +3,9 @@
 1. An unknown field is ignored.
 2. An unknown value of an enum or a literal stays a string. So compare with ``==``, and
    expect other values.
-3. A field that is missing, or null although its type has no None, gets its default. If
-   it has no default, it gets its ``if_missing``, or else None, 0, False, "" or no
-   items.
+3. A field gets its default if it is missing, or if it is null and its type does not
+   allow None. If it has no default, it gets its ``if_missing``, or else None, 0, False,
+   "" or no items.
 4. A response is unreadable if it lacks an ``Essential`` field, or if a value has the
    wrong type. No item of a list is ever dropped.
 """
@@ -112,7 +112,7 @@ def _fields(
 
 
 def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
-    """Return the members of a union by their types in JSON; ``object`` is any type."""
+    """Map each JSON type to a union's member for it. ``object`` means any type."""
     if id(shape) not in _choices_by_id:
         _choices_by_id[id(shape)] = _find_choices(shape)
     return _choices_by_id[id(shape)]

@@ -110,7 +110,7 @@ _PICK = {
 
 
 class Picks(Struct):
-    """The picks, or why they failed, in the order of the request."""
+    """The result of each pick, or its error, in the order of the request."""
 
     picks: list[Annotated[object, Meta(extra_json_schema=_PICK)]]
 
@@ -141,8 +141,9 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     # only for reports with counts.
     overdue_ms: dict[str, int] | UnsetType = UNSET
     # Maps each service to how long the client may delay reporting its fast, successful
-    # calls. Only a busy replica sends this. The permission ends when the client's
-    # stream with `X-Registry-Defers` gets any event of that service, or ends.
+    # calls. Only a busy replica sends this. The client must stop delaying when its
+    # event stream (opened with `X-Registry-Defers`) ends, or delivers any event of that
+    # service.
     defer_ms: dict[str, int] | UnsetType = UNSET
 
     def __add__(self, other: ReportAnswer) -> ReportAnswer:

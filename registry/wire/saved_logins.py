@@ -15,7 +15,7 @@ MARGIN_S = 2.0
 
 
 class Tokens(msgspec.Struct, frozen=True):
-    """A provider's tokens. Their times are by this machine's clock."""
+    """A provider's tokens. Their times are measured by this machine's clock."""
 
     id_token: str
     # Empty if the login cannot be renewed.

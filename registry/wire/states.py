@@ -14,7 +14,8 @@ from registry.wire.traffic import Traffic
 
 # The most services that `GET /states` lists.
 MAX_STATES = 5_000
-# The maximum number of callers that a response names. It also gives their total count.
+# The maximum number of callers that a response names. The response also gives the total
+# number of callers.
 MAX_NAMED_CALLERS = 10
 
 
@@ -52,8 +53,8 @@ class Caller(Struct, omit_defaults=True):
 
     `named_by` says where the caller's name comes from: `itself`, `token`, `service`
     (the only other service at its address) or `address`. `ways` has `read`, `watch`,
-    `pick` or `dns`. `dismissed` means that the service or the caller is a dismissed
-    service, and the lookups have stopped.
+    `pick` or `dns`. `dismissed` means that the lookups have stopped, and that an
+    operator has dismissed the outage of the called service or of the caller.
     """
 
     name: Essential[str]
@@ -110,11 +111,12 @@ class Slowness(Struct, frozen=True):
 class LikelyCause(Struct):
     """The service that probably makes this one fail or slow, judged by reported calls.
 
-    `chain` leads from this service's own dependency to `service_name`. `change` says
-    what changed there just before, and may be empty. Services that the client may not
-    discover are left out, so `service_name` may be empty, too.
-    `version` is set if a version of `service_name` sends requests that fail, while
-    those of other callers work. `service_name` may then be this service itself.
+    `chain` is the path of calls from a direct dependency of this service to
+    `service_name`. `change` says what changed in `service_name` just before the
+    problem, and may be empty. Services that the client may not discover are left out,
+    so `service_name` may be empty, too. `version` is set if a version of `service_name`
+    sends requests that fail, while the requests of other callers succeed.
+    `service_name` may then be this service itself.
     """
 
     service_name: Essential[str]
@@ -128,15 +130,15 @@ class ServiceHealth(Struct, omit_defaults=True):
     """The state of a service. If it is down, the first of its `problems` says why.
 
     `summary` has the counts in words. If the service has problems, `callers` has its
-    first ten callers. If its calls fail, these are the callers with the most errors.
-    `runbook_url` is the `runbook` if that is a link by http or https. `notes` name what
-    is ignored. They also name the policy's failover service while that service takes
-    the calls. `failed_over_to` is the datacenter whose instances the service lists;
-    `listed` does not count those instances. `retired` is the number of `listed`
-    instances that do not count for `expected`, as their version is rolled back or
-    retired. `slow` does not change `health`. A call is overdue after `overdue_ms`, if
-    that is known. `overdue_calls` is the approximate number of overdue calls that are
-    still waiting, while no call succeeds.
+    first ten callers. If its calls fail, `callers` has the callers with the most errors
+    instead. `runbook_url` is the `runbook` if that is a link by http or https. `notes`
+    mention anything that is ignored. They also name the policy's failover service while
+    that service takes the calls. `failed_over_to` is the datacenter whose instances the
+    service lists; `listed` does not count those instances. `retired` is the number of
+    `listed` instances that do not count for `expected`, as their version is rolled back
+    or retired. `slow` does not change `health`. A call is overdue after `overdue_ms`,
+    if that is known. While no call succeeds, `overdue_calls` is the approximate number
+    of overdue calls that are still waiting.
     """
 
     service_name: Essential[str]
@@ -196,7 +198,10 @@ class HealthCounts(Struct):
 
 
 class Together(Struct):
-    """The largest group of services that are down, and went down within a minute."""
+    """The largest group of services that went down within the same minute.
+
+    It includes only services that are still down.
+    """
 
     count: Essential[int]
     since: Essential[Time]
@@ -209,7 +214,7 @@ class HealthList(Struct):
     The worst come first. Among equally bad services, those with callers come first, and
     then the newest. If `left_out` is 0, every other service with an instance is
     healthy. `slow_count` is the number of slow services, healthy or not, and `slow` has
-    the first of them.
+    the first few of them.
     """
 
     services: list[ServiceHealth]
@@ -231,7 +236,7 @@ class HealthList(Struct):
         return [one for one in self.services if one.health == health]
 
     def count(self, health: HealthState) -> int:
-        """Count the services in this state, also those that are left out."""
+        """Count the services in this state, including those left out of the list."""
         return self.counts.get(health, 0)
 
     def only(self, is_wanted: Callable[[str], bool]) -> HealthList:
@@ -259,6 +264,9 @@ class Expectation(Struct):
 
 
 class Expectations(Struct):
-    """The operators' expectations, by name, without those that come from metadata."""
+    """The expectations that operators have set, sorted by service name.
+
+    Expectations that come from metadata are not included.
+    """
 
     expectations: Essential[list[Expectation]]

@@ -25,7 +25,7 @@ class SyncState(StrEnum):
 
 
 class Sync(Struct):
-    """A sync. Its copies show the source as it was `age_seconds` ago, or later.
+    """A sync. Its copies lag behind the source by at most `age_seconds`.
 
     Only a link has `datacenter`, `failover` and `order`.
     """
@@ -78,12 +78,12 @@ class ExportedAddress(Struct):
 
 
 class Export(Struct):
-    """A page of addresses. The next request sends its `cursor`.
+    """A page of addresses. Send its `cursor` to get the next page.
 
     `first` means that the whole list starts over. `rewound` means that the cluster has
-    lost changes that the cursor had seen. Once a page is `complete`, the reader has
-    everything. `denied` has the requested patterns that match no service which the
-    token may discover.
+    lost changes that the reader had already received. Once a page is `complete`, the
+    reader has everything. `denied` has the requested patterns that match no service
+    which the token may discover.
     """
 
     cluster_id: Essential[str]
@@ -107,10 +107,10 @@ class SyncTerm(Struct):
     """The term in which this process writes, or 0 if another one holds the sync.
 
     `checksum` is the sum, over the sync's copies, of the CRC-32 of `SERVICE_ID DIGEST`.
-    Like the list of copies, it leaves out services that the client may not register.
-    `problems` then says so. If `keeps_machines` is false, the replica ignores the
-    `machine` of a copy. `names_checksum` changes with the sync's reserved names; it is
-    null while the cluster cannot reserve names.
+    Like the list of copies, the checksum leaves out services that the client may not
+    register. If any are left out, `problems` says so. If `keeps_machines` is false, the
+    replica ignores the `machine` of a copy. `names_checksum` changes with the sync's
+    reserved names; it is null while the cluster cannot reserve names.
     """
 
     term: Essential[int]
@@ -177,10 +177,10 @@ class Copies(Struct):
 
 
 class CopyRemark(Struct):
-    """A copy with a `code` was refused, unless it is `waiting`.
+    """A remark about a copy that was refused, or is `waiting`.
 
-    A `waiting` copy is stored, but not listed while its instance has its own
-    registration.
+    A copy with a `code` was refused, unless it is `waiting`. A `waiting` copy is
+    stored, but not listed while its instance has its own registration.
     """
 
     service_id: Essential[str]

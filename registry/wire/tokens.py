@@ -20,7 +20,11 @@ Fate = Literal["imported", "present", "differs", "removed", "refused"]
 
 
 class Token(Struct, kw_only=True, omit_defaults=True):
-    """One entry. Without a certificate or accounts, a secret identifies its holder."""
+    """A token entry.
+
+    Its holder is identified by a certificate or by accounts if the entry has them, and
+    otherwise by a secret.
+    """
 
     name: Essential[str]
     id: Essential[str]
@@ -54,10 +58,14 @@ class Token(Struct, kw_only=True, omit_defaults=True):
 
 
 class TokenList(Struct, kw_only=True):
-    """The entries of the cluster and of all members' files, by name and id."""
+    """The token entries of the cluster and of all members' tokens files.
+
+    They are sorted by name and id.
+    """
 
     tokens: Essential[list[Token]]
-    # The members whose files are missing from this page.
+    # The members that did not answer, so that the entries of their tokens files are
+    # missing from this page.
     unanswered: list[str]
     # Uses of tokens are tracked since this time. Earlier uses are not known.
     counted_since: Time | None
@@ -79,7 +87,7 @@ class TokensConfirmed(Struct, kw_only=True):
 
 
 class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
-    """The cluster's entries of a name after a write, oldest first."""
+    """The cluster's entries for one token name after a write, oldest first."""
 
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.

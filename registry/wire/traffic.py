@@ -26,7 +26,8 @@ class Traffic(Struct, frozen=True):
     `given_up_ratio` is the share of calls that their callers gave up. They are not
     among the errors. `commonest_error` says how most bad calls ended: with a status
     such as `500` or `5xx`, or as `refused`, `timeout`, `reset`, `hung` or
-    `no_instance`. It is empty if none did, and for versions and instances.
+    `no_instance`. It is empty if there were no bad calls, and in the traffic of a
+    single version or instance.
     """
 
     calls_per_second: Essential[float]
@@ -39,7 +40,7 @@ class Traffic(Struct, frozen=True):
 
 
 class InstanceTraffic(Struct):
-    """The calls of one instance in the last minute. It may have gone since."""
+    """The calls of one instance in the last minute. The instance may be gone."""
 
     address: Essential[str]
     version: Essential[str]
@@ -67,18 +68,24 @@ class VersionVerdict(StrEnum):
 
 
 class VersionTraffic(Struct):
-    """One version. The empty `version` stands for the instances without one.
+    """One version of a service.
 
-    `share_pct` is its real share of the calls that match no route's condition.
+    An empty `version` stands for the instances without a version. `share_pct` is the
+    version's real share of the calls that match no route's condition.
+    `has_only_matched_calls` means that this share is 0, but a route with a `match`
+    leads to the version.
+
     `traffic` covers the last minute. `calls`, `errors` and `p95_ms` are the basis of
     the verdict. They cover the last `period_seconds`, which is the time since the
     version's release began, or about ten minutes. `calls` also includes the calls
     counted in `given_up` and `client_errors` (4xx). `compared` names what the verdict
-    rests on, and `not_compared` says what it lacks. `has_only_matched_calls` means that
-    its share is 0, but a route with a `match` leads to it. `remote` counts those of its
-    `instances` that are in the datacenter to which its calls fail over. They never
-    count as `listed`. `cut_off` counts open and half-open breakers, and `on_trial` only
-    half-open ones. `unhealthy` counts failing instances. All three are 0 without a
+    is based on, and `not_compared` names what could not be compared.
+
+    During a failover, `remote` counts the `instances` that are in the other datacenter.
+    Those instances never count as `listed`.
+
+    `cut_off` counts open and half-open breakers, and `on_trial` only half-open ones.
+    `unhealthy` counts failing instances. These three counts are 0 if there is no
     canary.
     """
 
@@ -129,10 +136,10 @@ class Canary(Struct):
 
 
 class CallerWithoutPolicies(Struct):
-    """A caller that ignores splits, so it calls versions by their instance counts.
+    """A caller that ignores splits, and spreads its calls by instance count.
 
-    A caller that `fetches_everything`, as Eureka's clients do, may never call this
-    service.
+    A caller that `fetches_everything`, as Eureka's clients do, might not call this
+    service at all.
     """
 
     name: Essential[str]
@@ -141,12 +148,12 @@ class CallerWithoutPolicies(Struct):
 
 
 class ServiceTraffic(Struct):
-    """The calls of a service, by version and by instance, of the whole cluster.
+    """A service's calls across the whole cluster, by version and by instance.
 
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
     a change of the canary. `callers_without_policies` has the first few callers that
     ignore policies, among those that the token may discover. `unlisted` maps each
-    unlisted version to the number of its instances that are off the lists. If other
+    unlisted version to the number of its instances that are not listed. If other
     instances of those versions stay listed, `spared_for` names the service, tags or
     routes that need them.
     """
@@ -190,10 +197,10 @@ class TrafficSummary(Struct):
 
 
 class TrafficList(Struct):
-    """The services with calls or a running canary that the token may discover.
+    """The services that have calls or a running canary.
 
-    `left_out` counts the services that did not fit. Services with a canary or with
-    errors are left out last.
+    Only services that the token may discover are included. `left_out` counts the
+    services that did not fit. Services with a canary or with errors are left out last.
     """
 
     services: list[TrafficSummary]
@@ -242,10 +249,10 @@ class TrafficHistory(Struct):
 
 
 class TotalHistory(Struct):
-    """The calls of the last hour, of all services that the token may discover.
+    """The last hour's calls to all services that the token may discover.
 
-    The steps are those of a service's history. A value is null if it is not known. A
-    ratio is also null if there was no call.
+    The time steps are the same as in the history of a single service. A value is null
+    if it is not known. A ratio is also null if there was no call.
     """
 
     since: Time

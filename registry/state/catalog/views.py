@@ -201,9 +201,9 @@ class Catalog(Stores):
     def remote_failovers(self, name: str) -> list[StoredService]:
         """Return the remote services that a policy's ``failover`` may send calls to.
 
-        These are the services, in any datacenter, that have the name of a failover
-        target. Even a local target can lead to them, if that target is itself failed
-        over.
+        These are the services of other datacenters that have the same name as a
+        failover target. Even a local target can send calls to them, if that target is
+        itself failed over.
         """
         others = map(plain_name, self.policies.in_force(name).failover)
         names = {n for one in others for n in self.failovers.remote_spellings(one)}
@@ -280,12 +280,12 @@ class Catalog(Stores):
         return self.instances.get(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if the service lists this registration, and it is local and unexpired.
+        """True if this registration is local, unexpired, and listed by the service.
 
         This decides whether the registration may be the service's leader. Failovers are
-        ignored, because a remote instance cannot become the leader. An instance that a
-        rollback has unlisted counts as listed, because becoming the leader would list
-        it again.
+        ignored, because a remote instance cannot become the leader. An instance that is
+        unlisted because of a rollback counts as listed, because it would be listed
+        again as the leader.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
@@ -313,7 +313,7 @@ class Catalog(Stores):
         return self.claims.barred.total() + leads
 
     def _has_barred_lead(self, name: str, election: Election | None) -> bool:
-        """True if the service's leader is blocked only from the leader's DNS name.
+        """True if the elected instance is blocked from just the leader DNS name.
 
         That block is stored in the election and not in the registration, so
         ``claims.barred`` does not count it.
@@ -362,7 +362,7 @@ class Catalog(Stores):
         yield from list(self.machines.slots)
 
     def remote_keys(self) -> list[Key]:
-        """Return a new list of the addresses of remote services, then of stand-ins."""
+        """Return the addresses of remote services and of stand-ins, as a new list."""
         services, names = self.instances.services, self.instances.remote_names.all()
         keys = [key for name in names for key in services[name].shown]
         for failover in self.failovers.entries.values():
@@ -386,11 +386,12 @@ class Catalog(Stores):
         return min(filter(None, oldest), default=0)
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the service that blocks all instances of ``name`` from a name, or "".
+        """Return the service that blocks the service ``name`` from a name, or "".
 
-        That is the service that had the name first. ``tag`` selects which name is
-        meant: by default the service's own name, or else, for example, the DNS name of
-        a tag. In a failover only the stand-ins count, as no other instance is listed.
+        The blocking service had the contested name first, and blocks all instances of
+        ``name``. ``tag`` selects the contested name: by default the service's own name,
+        or else, for example, the DNS name of a tag. In a failover only the stand-ins
+        count, as no other instance is listed.
         """
         if (failover := self.failovers.get(name)) is not None:
             bars = failover.bars()

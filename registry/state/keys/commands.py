@@ -22,8 +22,8 @@ class Verb(IntEnum):
     """What an operation does. The numbers are a stored format."""
 
     SET = 1
-    # Sets the key only if it was last modified at ``position``. Position 0 means only
-    # if the key is absent.
+    # Sets the key only if it was last modified at ``position``. With position 0, it
+    # sets the key only if the key is absent.
     SET_IF = 2
     LOCK = 3
     UNLOCK = 4
@@ -121,10 +121,11 @@ class DestroySession(
 class ExpireSessions(
     KeyCommand, frozen=True, gc=False, tag="keys.expire", kw_only=True
 ):
-    """The leader ends sessions, and lock-delays whose time is over."""
+    """A command by which the leader ends sessions and expired lock-delays."""
 
-    # Sessions whose TTL has passed: each id with the last renewal that the leader saw.
-    # A session that was renewed since does not end.
+    # The sessions whose TTL has passed. Each item has the session's id and the last
+    # renewal that the leader saw. A session that has been renewed since then does not
+    # end.
     silent: tuple[tuple[str, int], ...] = ()
     # Sessions whose check or registration has failed.
     failed: tuple[str, ...] = ()

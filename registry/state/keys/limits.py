@@ -39,8 +39,9 @@ class KeyLimits:
     keys_per_session: int = 1_000
     # The most keys that one command may read or delete through prefix operations.
     touched_keys: int = 10_000
-    # A reserve, so that locks can still change hands in a full store. A transaction may
-    # use it if it adds only keys that it locks, and at most ``small_growth_bytes``.
+    # A reserve above the limits, so that locks can still change hands in a full store.
+    # A transaction may use the reserve if it locks every key that it adds, and adds at
+    # most ``small_growth_bytes``.
     reserve_keys: int = 10_000
     reserve_bytes: int = 16 * MIB
     small_growth_bytes: int = 4 * KIB

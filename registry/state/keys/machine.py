@@ -1,6 +1,8 @@
-"""The state machine for keys and sessions. The same log gives the same state (I1).
+"""The state machine for keys and sessions. The same log gives the same state.
 
-bytes -> commands -> transactions, sessions -> store -> listeners, readers
+It decodes each log entry into a command, applies the command to the store through
+``transactions`` or ``sessions``, and then notifies the listeners. See invariant I1 in
+docs/internals/architecture.md.
 """
 
 from abc import ABC, abstractmethod
@@ -77,9 +79,10 @@ class KeysMachine:
     ) -> None:
         self._rules = rules
         self.store = Store(limits)
-        # The percentage of the limits that fits into this replica's memory. It takes
-        # effect only as a field of the commands that this replica proposes, so all
-        # replicas still apply each command in the same way.
+        # The percentage of the limits that fits into this replica's memory. This
+        # replica copies the value into the commands that it proposes, and only the
+        # value in a command takes effect. So all replicas still apply each command in
+        # the same way.
         self.room_pct = 100
         self._listeners: list[KeysListener] = []
         self._replaced: Store | None = None
@@ -133,14 +136,15 @@ class KeysMachine:
 
     def adopt(self, store: Store) -> None:
         """Replace the store with one that was loaded from a snapshot."""
-        # A paused reader may still use the old store. When the last reader has released
-        # it, a shallow copy keeps its contents until they are freed in steps.
+        # A paused reader may still use the old store, so its contents cannot be freed
+        # yet. Once the last reader has released the store, a shallow copy holds the
+        # contents, which are then freed in steps.
         finalize(self.store, self._free_in_steps, copy(self.store))
         self.store = store
         for listener in self._listeners:
             listener.keys_restored()
 
     def _free_in_steps(self, replaced: Store) -> None:
-        # If an earlier replaced store is not fully freed yet, this frees it at once. A
-        # short stall is better than running out of memory.
+        # If the previously replaced store is not fully freed yet, this assignment frees
+        # the rest of it at once. A short stall is better than running out of memory.
         self._replaced = replaced

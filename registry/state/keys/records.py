@@ -136,6 +136,7 @@ class LockDelay(Record, frozen=True, gc=False):
     ended_at: int
     lasts_s: float
     keys: tuple[str, ...]
-    # Only for a native lock: its last holder, and a ``LockEnd`` that says why it ended.
+    # Only for a native lock: the lock's last holder, and a ``LockEnd`` that says why
+    # that holder lost the lock.
     former: Session | None = None
     cause: str = ""

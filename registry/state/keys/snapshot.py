@@ -1,4 +1,4 @@
-"""The snapshot format of the key store and the lock store, which follow the catalog.
+"""The snapshot format of the key and lock stores, written after the catalog.
 
     chunk 1   the header: positions, and how many items follow
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
@@ -91,8 +91,8 @@ def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
         return iter(())
     kind = _LocksHeader if of_locks else _Header
     header = kind(store.keys_changed_at, store.sessions_changed_at, _counts(store))
-    # Use insertion order, which is the same on every replica and far quicker to copy
-    # than sorted order.
+    # Copy the stamps in insertion order, which is the same on every replica, and far
+    # quicker than sorted order.
     stamps = cast(dict[str, int], store.stamps)
     return _chunks(
         header,
@@ -104,7 +104,7 @@ def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
 
 
 def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a whole snapshot's chunks, with only a header in place of the keys."""
+    """Yield a snapshot's chunks, replacing those of the keys with just a header."""
     for chunk in chunks:
         if is_first(chunk):
             header = msgspec.msgpack.decode(chunk, type=_Header)

@@ -95,7 +95,7 @@ class Store:
         return max([self.stamps.get(f, NEVER_CHANGED) for f in (ROOT, *folders)])
 
     def stamp_of_folder(self, prefix: str) -> int:
-        """Return the position of the last delete recorded on a prefix's folder."""
+        """Return the stamp of the folder in which a prefix ends."""
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
 
     def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:
@@ -201,7 +201,7 @@ class Store:
         self.terms_bytes += session.terms.extra_bytes
 
     def load_stamp(self, folder: str, position: int) -> None:
-        """Record the log position of a delete on a folder, as the folder's stamp."""
+        """Set a folder's stamp to the log position of a delete."""
         if folder not in self.stamps:
             self.size_bytes += len(folder)
         self.stamps[folder] = position

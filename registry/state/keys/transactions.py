@@ -95,7 +95,7 @@ class _Draft:
     def _write(
         self, op: Operation, found: Pair | None, lock_count: int, session_id: str
     ) -> None:
-        """Store value and flags. A write that changes nothing keeps its position."""
+        """Store value and flags. If nothing changes, ``modified_at`` stays as it is."""
         if found is None or (
             (found.value, found.flags, found.lock_count, found.session_id)
             != (op.value, op.flags, lock_count, session_id)

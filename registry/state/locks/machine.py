@@ -1,4 +1,4 @@
-"""The state machine for locks. The same log always gives the same state (I1).
+"""The state machine for locks. The same log always gives the same state.
 
     free --take--> held --release, or no renewal for a TTL--> free
                     |
@@ -59,8 +59,8 @@ class LocksMachine(KeysMachine):
         self.max_ttl_s = MAX_TTL_S
         self._catalog = catalog
         self._state = state
-        # Called while an entry is applied, when a lock is granted (with None) or ends
-        # (with the cause).
+        # Called while a log entry is applied, whenever a lock is granted or ends. The
+        # second argument is None for a grant, and the cause for an end.
         self.observe: Callable[[Session, LockEnd | None, When], None] = lambda *_: None
 
     def delay_of(self, name: str) -> LockDelay | None:
@@ -110,7 +110,7 @@ class LocksMachine(KeysMachine):
                 self._end(held, LockEnd.NOT_LISTED, when)
 
     def begin_cluster_at(self, position: int) -> None:
-        """End all locks, and grant none until every former TTL has passed.
+        """End all locks, and grant none until all earlier grants must have expired.
 
         The former cluster may have granted any lock after the snapshot was taken. The
         delay counts from log position 0, which the leader treats as the time of its own
@@ -156,10 +156,10 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _break(self, when: When, command: BreakLock) -> Code:
-        """Take a lock from its holder. It stays unavailable until its TTL ends.
+        """Take a lock from its holder. The lock is unavailable until its TTL ends.
 
-        If that holder has already lost the lock and its delay is running, the holder
-        can no longer end the delay early.
+        The holder may have lost the lock already, so that the lock is delayed. Breaking
+        the lock then stops that holder from ending the delay early.
         """
         store, name = self.store, command.name
         held = store.sessions.get(name)

@@ -73,7 +73,7 @@ class Folder:
         names = {one: alternative_names(held) for one, held in self.replicas.items()}
         for node_id, own in hosts.items():
             # Always add the id as a DNS name, even if it looks like an IP address,
-            # because replicas compare it as an exact string.
+            # because replicas compare the id with the DNS names as exact strings.
             wanted = [x509.DNSName(node_id), *map(alternative_name, (*own, *LOOPBACK))]
             names[node_id] = list(dict.fromkeys(names.get(node_id, []) + wanted))
         for one, other in permutations(names, 2):
@@ -126,7 +126,9 @@ class Folder:
         """
         signer = self._signer()
         if len(self.authorities) == 1 or not _has_signed(signer, signer):
-            # Nothing to remove. An intermediate authority needs the rest of its chain.
+            # There is nothing to remove if ca.pem has only one authority. If the signer
+            # is an intermediate authority, it needs the rest of its chain, so keep
+            # that.
             return
         self._require_replicas()
         if old := [n for n, c in self.replicas.items() if not _has_signed(signer, c)]:
@@ -160,7 +162,7 @@ class Folder:
         return list(self._changed)
 
     def _require_free(self, ids: Sequence[str]) -> None:
-        # Some file systems ignore letter case.
+        # Compare in lower case, as some file systems ignore letter case.
         taken = {one.lower(): one for one in (*_RESERVED_IDS, *self.replicas)}
         for node_id in (one for one in ids if one not in self.replicas):
             if other := taken.get(node_id.lower()):

@@ -12,8 +12,8 @@ import msgspec
 from registry.support.kubernetes.pod import Pod
 
 ANSWER_S = 10.0
-# How long a failed request is retried. A new pod's network, and a new role, may take a
-# moment to work.
+# How long a failed request is retried. A new pod's network or a new RBAC role may take
+# a moment to start working.
 RETRY_FOR_S = 30.0
 PAUSE_S = 1.0
 # The size limit for a response. It is enough for a secret, which holds at most 1 MiB.

@@ -9,9 +9,9 @@ from functools import lru_cache
 # The cache size for canonical IPv6 hosts. It is enough for all hosts that are in
 # frequent use at one time.
 MAX_REMEMBERED = 4_096
-# The placeholder for the instance in the report of a call that found no instance. It is
-# not a valid id or address, so it affects no breaker. Replicas of every version accept
-# it.
+# Stands for the instance when a caller reports a call that found no instance. This text
+# is not a valid id or address, so it affects no breaker. Replicas of every version
+# accept it.
 NO_INSTANCE = "(none)"
 HTTPS_PORT = 443
 # The source addresses from which Istio's sidecar forwards connections from other
@@ -21,8 +21,8 @@ SIDECARS = ("127.0.0.6", "::6")
 _PORT_DIGITS = 5
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 
-# Every way to write 0.0.0.0 that the system's resolver accepts, such as 0 and 0x0, and
-# the symbols that web servers print instead of it.
+# Matches every spelling of 0.0.0.0 that the system's resolver accepts, such as 0 and
+# 0x0. It also matches the symbols that web servers print for "all addresses".
 _WILDCARD = re.compile(r"(?:0x)?0+(?:\.(?:0x)?0+){0,3}|::|\*|\+")
 _LOOPBACK = re.compile(
     r"localhost\.?|::1|127(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])){3}"

@@ -72,5 +72,5 @@ def link_name(datacenter: str) -> str:
 
 
 def linked_datacenter(name: str) -> str:
-    """Return the datacenter of a link that a user calls ``@west`` or ``west``."""
+    """Return a link's datacenter. Users may write ``@west`` or ``west``."""
     return name.removeprefix(MARK)

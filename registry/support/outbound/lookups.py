@@ -9,8 +9,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
-# The maximum number of running threads; further jobs fail. Without it, a resolver that
-# hangs would cost a new thread for each try.
+# The maximum number of running threads; further jobs fail. Without this limit, a
+# resolver that hangs would cost a new thread for each try.
 MAX_THREADS = 256
 
 _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
@@ -34,9 +34,9 @@ class Lookups(ThreadPoolExecutor):
     """Runs each job in a daemon thread of its own. Only one thread may submit.
 
     The standard pool does not work here, because Python joins its threads when the
-    process exits. After a fork that skips Python's hooks, the child would wait forever
-    for its parent's threads. This class inherits from ThreadPoolExecutor only because
-    asyncio demands it.
+    process exits. After a fork that skips Python's hooks, the child would then wait
+    forever for threads that exist only in its parent. This class inherits from
+    ThreadPoolExecutor only because asyncio demands it.
     """
 
     def __init__(self) -> None:

@@ -103,9 +103,9 @@ class SystemResolver(AbstractResolver):
         with suppress(ValueError):
             ipaddress.ip_address(host)
             return socket.getaddrinfo(*query)  # An IP address needs no name server.
-        # Use the loop's own lookup in two cases. A blocking client's loop already has
-        # ``Lookups`` threads, which it pauses before a fork. And under gevent, our
-        # threads would be greenlets, which uvloop never lets run.
+        # Use the loop's own lookup in two cases. First, a blocking client's loop
+        # already has ``Lookups`` threads, which are paused before a fork. Second, under
+        # gevent our threads would be greenlets, and uvloop never lets greenlets run.
         if has_lookups(loop := asyncio.get_running_loop()) or are_threads_green():
             return await loop.getaddrinfo(
                 host, 0, family=family, type=socket.SOCK_STREAM, flags=flags

@@ -25,8 +25,8 @@ def require_pem(file: str | Path, kind: str, *, is_bundle: bool = False) -> None
     """Raise ValueError with the cause if a file does not hold this kind of PEM block.
 
     If ``is_bundle`` is True, a byte-order mark is tolerated as long as OpenSSL still
-    finds another block. A replica that has started with such a bundle before must still
-    start. Raises OSError if the file cannot be read.
+    finds another block. The reason is compatibility: a replica that used to start with
+    such a bundle must still start. Raises OSError if the file cannot be read.
     """
     with Path(file).open("rb") as source:
         content = read_at_most(source.read, MAX_FILE_BYTES)

@@ -13,7 +13,8 @@ from functools import lru_cache
 # Longer names get no suggestion: they are not typos, and comparing takes quadratic
 # time.
 MAX_COMPARED_CHARS = 64
-# The size of the cache of results, as clients repeat a wrong name again and again.
+# The size of the result cache. It helps because clients repeat a wrong name again and
+# again.
 REMEMBERED = 256
 # The minimum similarity for a suggestion, as difflib measures it, from 0 to 1. At 0.66,
 # "owner" would suggest "zone".
@@ -21,7 +22,8 @@ MIN_SIMILARITY = 0.7
 # How many unknown names of one object or query get a suggestion. Each search takes some
 # microseconds, and a request can hold thousands of names.
 MAX_SEARCHED = 20
-# The shortest prefix that suggests a name, as "ttl" suggests ttl_seconds.
+# The minimum length of a prefix that gets a suggestion. For example, "ttl" suggests
+# ttl_seconds.
 MIN_BEGINNING = 3
 
 _EMPTY: Mapping[str, str] = {}

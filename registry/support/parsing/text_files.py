@@ -65,7 +65,8 @@ _NOT_BREAK = re.compile(r"[^\n]")
 
 def decode(content: bytes) -> str:
     """Return the text of a file, with ``\\n`` as line ends. Raises ValueError."""
-    # This detects a byte-order mark, and also UTF-16 without one, by its zero bytes.
+    # This detects a byte-order mark. It also recognizes UTF-16 without such a mark, by
+    # its zero bytes.
     encoding = json.detect_encoding(content)
     try:
         text = content.decode(encoding)

@@ -48,7 +48,7 @@ class Jobs:
         self._loop = asyncio.get_running_loop()
         self._now_s = now_s
         self._after = after
-        # The jobs, by the future that they wait for. The key None has the jobs that run
+        # Maps each future to the jobs that wait for it. The jobs under the key None run
         # in the loop's next iteration.
         self._waiting: dict[object, list[Job]] = {}
 

@@ -28,8 +28,8 @@ class LenientParser:
 
     That parser refuses a second ``Content-Type``, and drops the bytes that follow an
     ``Upgrade`` to a protocol that it does not know. So these header names get a suffix
-    before parsing, which the proxy removes again. aiohttp's parser still decides alone
-    on framing and ``Host``.
+    before parsing, and the proxy removes the suffix afterwards. aiohttp's parser still
+    decides alone on framing and ``Host``.
 
     ``queue`` is aiohttp's queue of the requests that wait for the handler.
     """
@@ -45,7 +45,7 @@ class LenientParser:
         self._before = b""
 
     def feed_data(self, data: bytes) -> tuple[list[Any], bool, bytes]:
-        """Return the new requests, whether a WebSocket begins, and its first bytes."""
+        """Return the requests, True if a WebSocket begins, and its first bytes."""
         messages: list[Any] = []
         at, data = len(self._before), self._before + data
         self._before = data[-_MAX_NAME_BYTES:]
@@ -58,9 +58,10 @@ class LenientParser:
                 return messages, True, tail + data[at:]
             if len(self._queue) + len(messages) >= MAX_MSG_QUEUE_SIZE - 2:
                 # aiohttp's queue is nearly full, so its parser may have paused. We then
-                # cannot tell where it is in the data, and must insert no suffix.
+                # cannot tell how much of the data the parser has read, so we must not
+                # insert a suffix.
                 break
-            # Otherwise the match is inside a body, and not a header.
+            # If a body is being read, the match is part of that body, and not a header.
             if self._body.is_eof():
                 if name[1] is None or name[0].lower() in self._seen:
                     self._feed(SUFFIX)

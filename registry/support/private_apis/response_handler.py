@@ -49,7 +49,7 @@ class RepairedResponseHandler(ResponseHandler):
             self._parser = None
         body = self._payload
         super().connection_lost(exc)
-        # After an invalid chunk, aiohttp would let the reader wait for ever.
+        # After an invalid chunk, aiohttp would leave the body's reader waiting forever.
         if body is not None and not body.is_eof():
             body.set_exception(aiohttp.ClientPayloadError())
 

@@ -56,7 +56,7 @@ def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
 
 
 def release_pages(tls: asyncio.BufferedProtocol) -> None:
-    """Give the whole pages of an empty read buffer back to the kernel.
+    """Return the memory pages inside an empty read buffer to the kernel.
 
     The event loop gives each TLS connection a buffer of 256 KiB, of which a request
     uses only the first page. But malloc takes the buffer from memory that earlier

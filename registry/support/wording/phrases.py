@@ -5,11 +5,11 @@ import time
 from datetime import datetime
 
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
-# An age is shown in a larger unit only once it is at least this many of that unit: "90
+# An age is shown in a larger unit only if the number would be at least this large: "90
 # s", not "1 min".
 AGE_UNITS_FROM = 2
-# An error rate of at least this much is shown in red, and nothing next to it is shown
-# in green.
+# An error rate from this value up is shown in red, and no value next to it is shown in
+# green.
 MANY_ERRORS = 0.05
 _STATES = {
     "breaker:disabled": "breaker forced closed",

@@ -19,7 +19,8 @@ _NAMES = (
 _SECRET_NAME = re.compile(rf"(?i:{_NAMES})\Z")
 # A word with an @, as in http://user:password@host.
 _WITH_LOGIN = re.compile(r"(?<![^\s\"'<>])[^\s\"'<>]*@[^\s\"'<>]*")
-# Matches a host followed by a path. An @ after that is in the path, and ends no login.
+# Matches a host followed by a path. An @ after that is part of the path, and does not
+# mark the end of a login.
 _HOST_AND_PATH = re.compile(r"[^/@:]*(:\d{1,5})?/")
 # Matches the scheme at the beginning of an address, even if a slash is missing.
 _SCHEME = re.compile(r"(\b[A-Za-z][A-Za-z0-9+.-]*:/+)")
@@ -60,8 +61,8 @@ _NAMING_KEY = re.compile(
     r"|process|project|property|public|range|region|repo|repository|route|routing|row"
     r"|search|shard|sort|space|tab|tag|template|tenant|theme|topic|view)[_.-]?key\Z"
 )
-# Matches "(hidden)" in a URL, also with encoded brackets. It does not match after a
-# slash, because a path may really have a folder of this name.
+# Matches "(hidden)" in a URL, also with encoded brackets. After a slash it matches only
+# if an @ follows, because a path may really have a folder of this name.
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # A quick test for signs of a secret. Most texts have none, and need no full search.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
@@ -150,8 +151,9 @@ def has_hidden(url: str) -> bool:
 def restored_url(sent: str, stored: str) -> str:
     """Return ``stored`` if ``sent`` is its redacted form, and otherwise ``sent``.
 
-    This keeps the secret when a client reads a URL and writes it back. Only redacted
-    forms are compared, so that a client cannot use this to test a guess of the secret.
+    This preserves the secret when a client reads a URL and writes it back. Only
+    redacted forms are compared, so that a client cannot use this to test a guess of the
+    secret.
 
     >>> restored_url("/health?key=(hidden)", "/health?key=db")
     '/health?key=db'

@@ -1,4 +1,4 @@
-"""Finds files of a program that Python loads instead of modules with the same name.
+"""Finds a program's files that shadow Python modules with the same name.
 
 A `json.py` beside a program hides Python's own json, also from the libraries that need
 it. Those libraries then fail with errors about missing names, which do not reveal the

@@ -31,7 +31,8 @@ from registry.wire.reading import decode
 from registry.wire.syncs import Export
 
 TOKEN_OPTION, CA_OPTION = "--from-token-file", "--from-ca-file"
-# With TLS a connection takes three round trips, perhaps around the world.
+# The connect timeout. With TLS, connecting takes three round trips, and the other
+# datacenter may be far away.
 CONNECT_S = 2.0
 # The read timeout. If nothing changes, a replica responds after 5 s.
 SILENCE_S = 7.0
@@ -107,8 +108,8 @@ class Replicas:
             path = path_of("export", service=self._services, cursor=cursor, wait=wait)
             try:
                 page = await self._ask(url, path, Export)
-                # A change of the token's permissions restarts the full list, so ask for
-                # them again at its first page.
+                # A change of the token's permissions restarts the full list. So fetch
+                # the permissions again with the first page of each full list.
                 if page.first and self._token_file:
                     self._permitted = await self._ask_permitted(url)
             except Unreadable as error:

@@ -7,14 +7,14 @@
 3. The link sends its first report only once it has the first list, or has failed to get
    it. Otherwise each restart would look like a lost source, and move the failovers to
    another link.
-4. A source that was founded again or restored lacks instances that still run. So copies
-   from a former cluster stay for ``GRACE_S``. Each copy's digest begins with a hash of
-   its cluster, so a restarted process also recognizes these copies, and restarts the
-   grace period. Their instances may be dead, so meanwhile the link reports the lowest
-   failover priority.
-5. A copy that has the tag ``leader`` from an election loses that tag once the source no
-   longer has its leader at that address, even if the copy itself stays. A tag that was
-   set by hand is removed only if the service has an elected leader.
+4. If the source cluster was recreated or restored, it lacks instances that still run.
+   So copies from a former cluster stay for ``GRACE_S``. Each copy's digest begins with
+   a hash of its cluster, so a restarted process also recognizes these copies, and
+   restarts the grace period. Their instances may be dead, so meanwhile the link reports
+   the lowest failover priority.
+5. The copy of an elected instance loses the tag ``leader`` once the source no longer
+   shows the service's leader at the copy's address, even if the copy itself stays. A
+   tag that was set by hand is removed only if the service has an elected leader.
 6. If the token loses the permission for a service, that service's copies are removed.
    That is reported as a problem until the permission returns or the process ends, since
    callers here may still need the service.
@@ -103,8 +103,8 @@ class DatacenterSource(Source):
         self._touched: set[str] | None = None
         self._mark = self._source_name = ""
         # ``_denied`` has the patterns of --service that the token may not discover.
-        # ``_revoked`` has the copied services for which it has lost that permission
-        # (rule 6).
+        # ``_revoked`` has the services that were copied, but that the token may no
+        # longer discover (rule 6).
         self._denied: list[str] = []
         self._revoked: set[str] = set()
         self._problems: list[str] = []
@@ -178,7 +178,7 @@ class DatacenterSource(Source):
         touched = set()
         for key in pending:
             for service_id in self._ids.pop(key, ()):
-                # The instance may have moved to an address from an earlier page.
+                # Keep the instance if an earlier page has shown it at another address.
                 if self._wanted.get(service_id, (None,))[0] == key:
                     del self._wanted[service_id]
                     touched.add(service_id)
@@ -191,8 +191,8 @@ class DatacenterSource(Source):
         if self._touched is not None:
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
-                # Limit the set's size: a standby never asks for a listing, which would
-                # empty it.
+                # Limit the set's size. Only a listing empties the set, and a standby
+                # process never asks for a listing.
                 self._touched = None
         self._complete_at_s = self._now_s()
         self.name = link_name(self._datacenter)
@@ -281,7 +281,7 @@ class DatacenterSource(Source):
         return [self._wanted[one][1] for one in ids if one in self._wanted]
 
     def _kept(self) -> Collection[str]:
-        """Return the origins of the copies from a former cluster that stay (rule 4)."""
+        """Return the origins of a former cluster's copies that are kept (rule 4)."""
         kept = {
             one.origin
             for one in self.reserved.copies
@@ -300,7 +300,8 @@ class DatacenterSource(Source):
     ) -> list[WantedInstance]:
         """Return the copies that must lose the tag ``leader``; see rule 5.
 
-        A partial listing includes all copies at each of its addresses.
+        This also works with a partial listing, which has all copies at each address
+        that it covers.
         """
         tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
         addresses = {(one.service_name, one.host, one.port) for one in tagged}
@@ -316,8 +317,9 @@ class DatacenterSource(Source):
         """Return the link's fields for the sync's report.
 
         The reported age is the list's age at the moment when the source was lost, and
-        the registry adds the time since then. A standby that takes over could not
-        measure the age of the copies with its own clock.
+        the registry adds the time since then. The registry must do that part, because a
+        standby process that takes over cannot measure the age of the copies with its
+        own clock.
         """
         return {
             "failover": self._failover,

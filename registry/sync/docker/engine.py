@@ -157,7 +157,7 @@ class Engine:
         return info
 
     async def running(self) -> list[Summary]:
-        """List the containers that run, are paused or restart."""
+        """List the containers that are running, paused or restarting."""
         # By default, Podman leaves out the paused ones.
         query = _filters(status=("running", "paused")) if self.is_podman else {}
         found = await self._read(list[Summary], "/containers/json", **query)
@@ -189,8 +189,9 @@ class Engine:
                 own = await self._inspect(f"/libpod/containers/{container_id}/json")
                 if own is None:
                     return None
-                # Use Podman's own response only if it agrees with the first: a stop may
-                # have begun between the two.
+                # Use the response of Podman's own API only if it agrees with the
+                # response of the Docker API. A stop may have begun between the two
+                # requests.
                 if own.is_alive == found.is_alive:
                     state.stopped_by_user = own.state.stopped_by_user
         return found

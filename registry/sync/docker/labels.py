@@ -82,8 +82,8 @@ _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("interval", "timeout"), (scalars.seconds, "a time such as 5s")),
 }
 _NAMES = Names(_FIELDS, {"interval_seconds": "interval", "timeout_seconds": "timeout"})
-# Matches a metadata label. The keys that the registry itself reads, such as the owner,
-# need no "metadata." before them.
+# Matches a metadata label. The prefix "metadata." is optional for the keys that the
+# registry itself reads, such as the owner.
 _METADATA = re.compile(
     rf"((?:[^.]+\.)??)(?:metadata\.(.+)|({EXPECT}|{OWNER}|{RUNBOOK}))"
 )
@@ -106,7 +106,8 @@ def _is_our_prefix(word: str) -> bool:
 def services_of(labels: Mapping[str, str]) -> list[LabelledService]:
     """Return the services that a container's labels define.
 
-    Raises ValueError for any wrong label, as it may have been meant to set the address.
+    Raises ValueError if any label is wrong, because that label may have been meant to
+    set the service's address.
     """
     groups: dict[str, dict[str, Any]] = {}
     for label in sorted(filter(_is_ours, labels)):
@@ -125,7 +126,7 @@ def services_of(labels: Mapping[str, str]) -> list[LabelledService]:
         # An empty value is the only way to unset a label inherited from the image.
         value = read(text) if text else None
         if text and value is None:
-            # Hide a URL, which may contain secrets.
+            # Do not show a value that looks like a URL, as it may contain secrets.
             shown = "" if re.search("[@?]", text) else f"={text!r}"
             raise ValueError(f"the label {label}{shown} must be {rule}")
         if groups.setdefault(prefix, {}).setdefault(field, value) != value:

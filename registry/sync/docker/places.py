@@ -51,7 +51,8 @@ def machine_of(
         for one in running
         for attached in (one.network_settings.networks or {}).values()
     ]
-    # These checks also detect a sync in a container that has the machine's host name.
+    # The checks below also detect a sync that runs in a container with the same host
+    # name as the machine.
     gateways = {one.gateway for one in networks if one.gateway}
     if gateways and not any(map(has, gateways)):
         return Machine(doubt="the sync has another network than the engine")
@@ -119,7 +120,8 @@ def _published(
     host = service.host or machine.host
 
     def rank(one: Binding) -> tuple[object, ...]:
-        # A random port can differ between IPv4 and IPv6.
+        # A randomly assigned host port can differ between IPv4 and IPv6, so prefer the
+        # binding that fits the host.
         at = one.host_ip
         is_other_family = (":" in at) != (":" in host)
         return at != host, is_loopback(at), is_other_family, at, int(one.host_port)

@@ -105,7 +105,7 @@ class Run:
         return "stop" in self.actions or any(map(self._is_a_stop, self.signals))
 
     def _is_a_stop(self, signal: str) -> bool:
-        # Ctrl-C in `docker run` sends INT.
+        # INT counts as a stop, because Ctrl-C in `docker run` sends it.
         return signal in (self.stop_signal, TERM, INT)
 
 
@@ -113,14 +113,16 @@ class Run:
 class PodmanRun(Run):
     """A run under Podman. It infers the event "stop", which Podman never sends."""
 
-    # True if the container was started with --rm. That is assumed until an inspection
-    # says otherwise, so its removal does not prove that a user ran `rm -f`.
+    # True if the container was started with --rm, so the engine removes it when it
+    # ends. We assume True until an inspection shows otherwise. If this is True, a
+    # removal does not prove that a user ran `rm -f`.
     removes_itself: bool = True
 
     def _note(self, action: str, details: dict[str, str]) -> None:
         Run._note(self, action, details)
         if action == "restart" and self.has_ended:
-            # Its restart policy starts the next run at once, so it is not removed.
+            # The container's restart policy starts the next run at once, so the
+            # container is not removed.
             self.is_removed = False
         elif action == "restart":
             self.signals[self.stop_signal] = self.last_event_ns / 1e9
@@ -152,7 +154,8 @@ class PodmanRun(Run):
 
     @property
     def crash(self) -> str:
-        # A program that a signal has ended has the exit code 128 plus that signal.
+        # If a signal has ended a program, its exit code is 128 plus the signal's
+        # number.
         signal = str(int(self.exit_code) - 128) if self.exit_code.isdecimal() else ""
         if self.exit_code == "0" or self._is_stopped or self._is_a_stop(signal):
             return ""

@@ -31,8 +31,9 @@ async def join_owner(
             break
         joined.append(owner.state.started_at)
         if (found := await inspect(owner_id)) is None:
-            # The owner is gone, but a container has its owner's host name. If that is
-            # the machine's name, the owner used the host's network, which still exists.
+            # The owner is gone, but a container inherits its owner's host name. If that
+            # host name is the machine's name, the owner used the host's network, which
+            # still exists.
             if machine_name and container.config.hostname == machine_name:
                 container.host_config.network_mode = "host"
                 return ""

@@ -5,7 +5,7 @@ that an event names. The round ends after ROUND_S or at an error, and the next r
 begins with new connections. So a lost event or a silently dead connection has an effect
 for one round at most.
 
-Docker calls a container "running" while it is being stopped; only the event "kill"
+Docker reports a container as "running" while it is being stopped; only the event "kill"
 shows the stop. Podman has no such event, so its list of containers is polled every
 POLL_S. All times that are compared come from the engine's clock.
 """
@@ -62,7 +62,7 @@ _HEALTH_PROBLEMS = {
 
 
 class DockerSource(Source):
-    """The containers with our labels. ``urls`` are those of the registry."""
+    """Finds the containers with our labels. ``urls`` are the registry's URLs."""
 
     kind = "docker"
 
@@ -78,8 +78,8 @@ class DockerSource(Source):
         retry_s: float = RETRY_S,
         poll_s: float = POLL_S,
     ) -> None:
-        # Leave the name empty until the identity is known, so the first report has
-        # both.
+        # Leave the name empty until the identity is known, so that the first report has
+        # both the name and the identity.
         super().__init__("")
         self._given_name, self._given_host, self._network = name, host, network
         self._address, self._urls = address, urls
@@ -163,7 +163,7 @@ class DockerSource(Source):
             polling.cancel()
 
     def _ours_in(self, running: Sequence[Summary]) -> set[str]:
-        """Return the ids of our containers, and of any listed without labels."""
+        """Return the ids of our containers, and of those whose labels are missing."""
         ours, self._list_problems = set(), []
         for one in running:
             if one.labels is not None and not asks_for_sync(one.labels):
@@ -232,11 +232,14 @@ class DockerSource(Source):
         return True
 
     def _drop_if_ended(self, event: Event) -> None:
-        """Drop an ended container at once: inspecting it waits for engine cleanup."""
+        """Drop an ended container at once, without inspecting it.
+
+        An inspection would wait until the engine has cleaned up the container.
+        """
         container_id = event.actor.id
         known, run = self._containers.get(container_id), self._runs[container_id]
         has_restarted = known is not None and _started_s(known) > _time_s(event)
-        # Podman's "restart" after an end shows that it was a crash.
+        # If Podman sends "restart" after the run has ended, the run has crashed.
         has_ended = event.action in ("die", "restart") and run.has_ended
         if has_ended and not run.is_undecided and not has_restarted:
             self._containers.pop(container_id, None)
@@ -252,7 +255,7 @@ class DockerSource(Source):
             group.create_task(self._inspect(engine, container_id))
 
     async def _poll(self, engine: Engine, group: asyncio.TaskGroup) -> None:
-        """Find the containers that Podman is stopping: they leave its list."""
+        """Poll for containers that Podman is stopping: they vanish from its list."""
         while engine.is_podman:
             await asyncio.sleep(self._poll_s)
             # Ignore errors here: the event stream and the next full listing show
@@ -280,8 +283,8 @@ class DockerSource(Source):
                         unplugged = await join_owner(found, inspect, self._engine_name)
             except EngineFailed as error:
                 self._unread[container_id] = str(error)
-                # Do not retry before the first listing, which would have to wait for
-                # that.
+                # Do not retry before the first listing is done, as the retries would
+                # delay it.
                 if retries and not self.error:
                     retries -= 1
                     self._outdated.add(container_id)
@@ -416,10 +419,10 @@ def _is_unknown(container: Container, error: ValueError) -> bool:
 def _keep_health(found: Container, former: Container | None, is_podman: bool) -> None:
     """Keep a running container from falling back to the health "starting".
 
-    When docker restarts with live-restore, it calls each container "starting" until the
-    next health check. Docker's log of health checks may survive the restart, and then
-    shows the last result. Podman's log is not used, as it also has the results of
-    --health-startup-cmd.
+    When docker restarts with live-restore, it reports each container as "starting"
+    until the next health check. Docker's log of health checks may survive the restart,
+    and then shows the last result. Podman's log is not used, as it also has the results
+    of --health-startup-cmd.
     """
     health, started = found.state.health, found.state.started_at
     if health.status != "starting" or started == NEVER:

@@ -1,7 +1,8 @@
 """Validates a file's ``POST /register`` body with the server's parser. No I/O.
 
 The server must accept what older versions accepted, so it only warns about a health
-check that it cannot run, and ignores unknown fields. In a file, both are errors.
+check that it cannot run, and ignores unknown fields. In a file, such a check and an
+unknown field are both errors.
 """
 
 import re

@@ -52,7 +52,8 @@ def is_setting(key: str, value: object) -> bool:
 def defines_something(document: object) -> bool:
     """True if a document defines a service or check.
 
-    People also keep agent settings, ACL policies and config entries in HCL.
+    Not every HCL file does: people also keep agent settings, ACL policies and config
+    entries in HCL.
     """
     if not isinstance(document, dict):
         return True
@@ -60,14 +61,17 @@ def defines_something(document: object) -> bool:
     if "kind" in fields:
         return False
     return fields.keys() >= {"name", "port"} or any(
-        # A misspelled key counts, so that it is reported.
+        # Treat a misspelled key as a definition, so that the typo is reported.
         _DEFINITIONS.nearest(key) and not is_setting(key, value) and _is_block(value)
         for key, value in fields.items()
     )
 
 
 def _is_block(value: object) -> bool:
-    """True for a definition, but not for `service "web" { policy = "write" }`."""
+    """True for a definition; False for an ACL rule of Consul.
+
+    An example of such a rule is `service "web" { policy = "write" }`.
+    """
     items = value if isinstance(value, list) else [value]
     objects = [item for item in items if isinstance(item, dict)]
     inner = [one for item in objects for one in item.values() if isinstance(one, dict)]
@@ -88,7 +92,7 @@ def blocks_in_hcl(text: str) -> set[str]:
 
 
 def id_of(service: Body) -> str:
-    """Return the id by which checks name a service, even if it has mistakes."""
+    """Return the id by which checks refer to a service, even an invalid service."""
     sent = Document(service)
     return str(sent.get("ID") or sent.get("Name"))
 

@@ -64,7 +64,7 @@ class _Definition:
 
     @contextmanager
     def reading(self, warnings: list[str]) -> Iterator[Warn]:
-        """Add the file to warnings, and turn a parser's refusal into _Broken."""
+        """Add the file's name to warnings, and turn parser errors into _Broken."""
         try:
             yield lambda text: warnings.append(f"{origin_of(self.file_name)}: {text}")
         except (InvalidField, InvalidJson) as error:
@@ -96,8 +96,8 @@ class File:
         self.may_hide_checks = False
         # A warning about the whole file.
         self._remark = ""
-        # True if the file is probably not meant for this sync. If the registry has
-        # copies from this file, they still stay.
+        # True if the file is probably not meant for this sync. Even then, any copies
+        # that the registry has from this file are kept.
         self._is_skipped = False
         self._cached: tuple[object, DefinedServices] = (None, DefinedServices())
 
@@ -221,8 +221,9 @@ class File:
         def add(definition: _Definition, body: Body, *key: str) -> None:
             host = canonical_host(body["host"])
             new = WantedInstance.of(sync, (*key, host), origin, body)
-            # A definition without `host` is on this machine, whose names the source
-            # adds later. Only our own format has `host`.
+            # A definition without `host` describes an instance on this machine. The
+            # source adds the machine's names later. Only our own format has the field
+            # `host`.
             new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
                 cause = (

@@ -12,9 +12,9 @@ are.
    be moving into the open file.
 3. A folder that is missing or has no definition file is an error.
 4. A file that disappears is unknown, as a deploy may bring it back. It counts as
-   deleted once it is missing and no new file has appeared for MISSING_S, and at the
-   latest after MAX_MISSING_S. The sync may start during a deploy, so at startup the
-   same wait applies to files that it has never seen.
+   deleted once it has been missing for MISSING_S and no new file has appeared in that
+   time, or at the latest after MAX_MISSING_S. The sync may start during a deploy, so at
+   startup the same wait applies to files that it has never seen.
 """
 
 import math
@@ -87,8 +87,9 @@ class Folder:
         self._path, self._sync, self._host, self._now = path, sync, host, now
         self._writers = Writers()
         self._entries: dict[str, _Entry] = {}
-        # For rule 1: the time of the last change, and when the changes began. The
-        # latter is infinite while the folder is unchanged.
+        # For rule 1: the time of the last change, and the time at which the current
+        # series of changes began. The second time is infinite while the folder is
+        # unchanged.
         self._changed_s = self._unrest_began_s = now()
         # For rule 2: since when each file has been open for writing, or changing.
         self._open_since_s: dict[str, float] = {}

@@ -91,8 +91,8 @@ class Text:
             return []
         if bare := _BARE.get(self._format):
             return self._parse(bare.sub(_quote, self._text))
-        # Always end with a newline, so that a final block scalar has the same value
-        # whether or not the editor added one.
+        # Always end the text with a newline, so that a final block scalar has the same
+        # value whether or not the editor added a newline.
         return self._parse(self._text.removesuffix("\n") + "\n", as_typed=True)
 
     def line(self, place: Place) -> int:
@@ -157,11 +157,11 @@ def format_of(name: str, text: str) -> str:
 def _shaped(
     value: object, lists: tuple[str, ...], key: str = "", depth: int = 0
 ) -> object:
-    """Normalize objects and lists of one object, at any depth.
+    """Convert between an object and a list of one object, at any depth.
 
-    A key in ``lists`` gets a list, and any other key gets the object itself. This is
-    needed because an HCL block can mean either. Consul also accepts a list of one
-    object in place of an object in JSON.
+    The value of a key in ``lists`` becomes a list. The value of any other key becomes
+    the plain object. This is needed because an HCL block can mean an object or a list.
+    Consul also accepts a list of one object in place of an object in JSON.
     """
     if depth > MAX_DEPTH:  # Stop here: ``_plain`` refuses values this deep.
         return value
@@ -244,7 +244,8 @@ class _Yaml:
 
     PyYAML's own loader reads `1.10` as 1.1, `no` as false and `22:22` as 1342, drops a
     repeated key, and has no bound for aliases or depth. Here a scalar stays the text
-    that was written, as all fields take numbers in quotes. Only metadata has numbers.
+    that was written, as all fields also accept numbers as text. Only metadata values
+    are converted to numbers.
     """
 
     def __init__(
@@ -370,7 +371,7 @@ class _Unquoted(str):
 
 
 def _as_number(value: object) -> object:
-    """Convert a scalar to a number if it prints back the same, unlike 1.10 or 007."""
+    """Convert a scalar to a number, unless that changes its text (1.10, 007)."""
     if isinstance(value, _Unquoted) and (found := _NUMBER.fullmatch(value)):
         number = float(value) if found[1] else int(value)
         return number if str(number) == value else value

@@ -149,7 +149,7 @@ def parse(
 
 @cache
 def _parser(marks: bool, as_typed: bool) -> Lark:
-    # Without the option `cache`, Lark writes no file.
+    # Do not pass Lark's option `cache`, which would make it write a file.
     return Lark(
         _GRAMMAR, start="body", parser="lalr", transformer=_Values(marks, as_typed)
     )
@@ -187,8 +187,8 @@ def _unescaped(found: re.Match[bytes]) -> bytes:
 def _heredoc(token: str) -> str:
     """Return a heredoc's text.
 
-    With `<<-`, the last line's indentation is removed from all lines, if they all have
-    it.
+    With `<<-`, the last line's indentation is removed from all lines, provided that
+    every line begins with that indentation.
     """
     first, _, rest = token.partition("\n")
     text = rest.removesuffix(first.lstrip("<-"))

@@ -19,7 +19,8 @@ _HIDDEN_OR_BACKUP = re.compile(
     r"|\.(bak|backup|old|orig|swp|tmp|disabled)$",
     re.IGNORECASE,
 )
-# Git keeps no empty folder, so people put such a file into one that they want to keep.
+# Git does not store empty folders, so people put one of these files into a folder that
+# they want to keep.
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 
 
@@ -119,7 +120,7 @@ class Scan:
 
 
 def warnings_of(ignored: list[str]) -> list[str]:
-    """Name the ignored files, if there are any."""
+    """Return a warning that names the ignored files, if there are any."""
     named = ", ".join(ignored[:MAX_NAMED]) + ", …" * (len(ignored) > MAX_NAMED)
     text = f"ignored, as not named .json, .yaml, .toml or .hcl: {visible(named)}"
     return [text] if ignored else []

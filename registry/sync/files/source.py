@@ -29,9 +29,10 @@ _Result = SourceListing | Exception | None
 
 
 class FileSource(Source):
-    """The definitions in one folder. An empty ``name`` stands for the default.
+    """Reads the definitions in one folder.
 
-    ``urls`` are those of the registry.
+    If ``name`` is empty, the sync gets a default name. ``urls`` are the registry's
+    URLs.
     """
 
     kind = "files"
@@ -54,9 +55,9 @@ class FileSource(Source):
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
         # The identity decides which process may take over this sync, so it may contain
-        # only values that a legitimate successor also has. A new container has the same
-        # arguments, but another host name. The next run of a CI pipeline shares
-        # nothing, so a single run has no identity.
+        # only values that a legitimate successor also has. A replacement container has
+        # the same arguments, but another host name. Two runs of a CI pipeline have
+        # nothing in common, so a sync with --once has no identity.
         if not once:
             place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
@@ -67,7 +68,8 @@ class FileSource(Source):
                 " or remove these copies: set --name in a pipeline or a container"
             )
         self._host = host
-        # The machine of a CI pipeline runs none of the services.
+        # ``machine`` is not used in a single run or a container. For example, the
+        # machine of a CI pipeline runs none of the services.
         self._host_name = "" if once or in_container else machine
         self._urls = () if once or host else urls
         self._address = host
@@ -159,8 +161,8 @@ class FileSource(Source):
                 except Exception as error:
                     notify(error)
                 cost_s = time.thread_time() - began_s
-                # Base the pause on the cheaper of the last two scans, which usually
-                # found no change and so parsed no file.
+                # Base the pause on the cheaper of the last two scans. That scan has
+                # usually found no change, and so has parsed no file.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s

@@ -2,8 +2,8 @@
 
 The kernel refuses a read lease on such a file. That test is exact, but only the file's
 owner and root may take a lease. For other users we fall back to inotify, which shows
-that a file was modified and not closed since. That misses writes from before its folder
-was watched.
+that a file was modified and not closed since. inotify misses writes that happened
+before we began to watch the file's folder.
 """
 
 import ctypes

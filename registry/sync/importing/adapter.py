@@ -1,7 +1,7 @@
 """The contract between the loop of `registry import` and a kind of source.
 
 A ``SourceAdapter`` gives complete lists, and its properties say how the loop treats it.
-A ``MarkingAdapter`` can also write copies, with a key in their metadata as a mark. A
+A ``MarkingAdapter`` can also write copies, and marks each copy with a metadata key. A
 service's own registration lacks the mark, so the command can recognize its copies
 without keeping any state between runs.
 """
@@ -37,14 +37,14 @@ class Registrant[D]:
     """One instance, as the source or this registry lists it."""
 
     key: Key
-    # The service name, host and port. Before schema 9, this registry lists only one of
-    # the records that share them.
+    # The service name, host and port. Before schema 9, if several records have the same
+    # address, this registry lists only one of them.
     address: Key = ()
     name: str
     service_id: str
     host: str
-    # This may have any type, as the earlier registry's port is not validated before it
-    # is copied.
+    # The port may have any type, because a port from the earlier registry is not
+    # validated before it is copied.
     port: object
     # Everything that is copied, in the source's format. If it changes, a marked copy is
     # written again.
@@ -66,7 +66,7 @@ class Registrant[D]:
 
     @property
     def place(self) -> Key:
-        """The host and the port, whatever the service."""
+        """The host and the port, without the service name."""
         return self.host.lower(), str(self.port)
 
 
@@ -92,7 +92,7 @@ class InstanceList[D]:
     gaps: list[str] = field(default_factory=list)
 
     def add(self, records: Iterable[Registrant[D]]) -> None:
-        """Raises Refused if there are too many."""
+        """Add records to the list. Raises Refused if the list gets too long."""
         self.records.update((record.key, record) for record in records)
         if len(self.records) > MAX_INSTANCES:
             raise Refused(f"an import takes at most {MAX_INSTANCES} instances")
@@ -117,11 +117,12 @@ Clock = Callable[[], float]
 class SourceAdapter[D](Protocol):
     """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
-    # True if a record's ``stamp`` reveals a restart of the source. Otherwise only a
-    # second list can rule out a restart, so the loop reads the second list at once.
+    # True if a record's ``stamp`` reveals a restart of the source. If False, the loop
+    # needs two lists to rule out a restart, so it reads the second list right after the
+    # first.
     has_stamps: bool = True
-    # If True, the loop ends when this registry has failed for MAX_WAIT_S. If False, the
-    # loop keeps running, and applies new lists even while renewals fail.
+    # If True, the loop ends once requests to this registry have failed for MAX_WAIT_S.
+    # If False, the loop keeps running, and applies new lists even while renewals fail.
     gives_up_here: bool = True
     # True if SIGTERM stops the loop gracefully, as Ctrl-C does, instead of at once.
     handles_sigterm: bool = True
@@ -154,7 +155,10 @@ class SourceAdapter[D](Protocol):
 
 
 class MarkingAdapter[D](SourceAdapter[D], Protocol):
-    """An adapter for an API that both sides speak, so it can read and write both."""
+    """An adapter for an API that both the source and this registry serve.
+
+    It can therefore read from and write to both sides.
+    """
 
     # True if this registry can hold several instances of a service at one address.
     # `read_here` updates it.

@@ -74,8 +74,9 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
         except RegistryError:
             return silent
         with suppress(RegistryError):
-            # A registry like ours serves all three APIs, and is read through its own.
-            # It is recognized by a list, or by a problem+json refusal.
+            # A registry like ours also serves the APIs of Eureka and Consul, but we
+            # read it through its native API. We recognize that API if `/services`
+            # responds with a list, or with a problem+json error.
             is_list = reply.status == 200 and reply.body.lstrip()[:1] in (b"{", b"[")
             if is_list or reply.is_our_refusal:
                 return EARLIER
@@ -95,7 +96,7 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
 
 
 async def follow(options: Options, report: Report, warn: Warn) -> int:
-    """Run the import; return how many instances are missing.
+    """Run the import; return how many instances could not be transferred.
 
     Raises RegistryError or UnusableSetting.
     """
@@ -137,7 +138,7 @@ async def connected(
 async def _api_adapter(
     options: Options, to_source: ApiTransport, to_here: ApiTransport
 ) -> ApiAdapter[Any]:
-    """Return the adapter for Eureka or Consul, unless the source is our cluster."""
+    """Return the adapter for Eureka or Consul. Refuse our own cluster as source."""
     source = options.source
     credentials = ConsulToken() if source.kind == CONSUL else Login(source.login)
     root = there = Side([source.root], to_source, credentials)

@@ -1,7 +1,8 @@
 """Consul's API for `registry import`.
 
-A copy is registered as its service would register, and on behalf of the service's node
-(`X-Forwarded-For`). So several nodes may use one id, and each finds its own copy.
+The import registers a copy in the way that the service itself would, and on behalf of
+the service's node (`X-Forwarded-For`). So several nodes may use the same id, and each
+node finds its own copy under that id.
 
 Consul does not show how a check is defined. So each check becomes a TTL check with the
 same id, and the import reports its results. The import's outputs begin with
@@ -46,10 +47,10 @@ from registry.sync.importing.sides import DENIED, ApiAdapter, Side
 from registry.sync.importing.source import TOKEN_SETTING
 
 API = "Consul"
-# The TTL of a copy's checks. Once the service has moved here, its own reports must also
-# fit into this TTL.
+# The TTL of a copy's checks. Once the service has moved here, it must also report its
+# checks at least this often.
 TTL_S = 300.0
-# A copy that gets no reports is removed this long after its checks have failed.
+# If a copy gets no check results, it is removed this long after its checks have failed.
 REMOVE_AFTER_S = 3600.0
 OUTPUT_PREFIX = "at the source"
 # The notes on a copy's checks: REPORTED for TTL checks, which the service reports
@@ -68,10 +69,11 @@ NO_SERVERS = (
 _SHARES_ADDRESS = {"registry-exclusive": "false"}
 _OUR_OUTPUTS = (OUTPUT_PREFIX, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
-# Our own `/v1/` shows a drain or a breaker as a check with this prefix, and as a
-# maintenance with the same output.
+# Our own Consul API (`/v1/`) shows a drain or an open breaker twice: as a check with
+# this prefix, and as a maintenance with the same output.
 _OUR_STATUS = "_registry_status:"
-# The service of Consul's own servers. It is not copied: the replicas replace them.
+# The service of Consul's own servers. It is not copied, as our replicas replace those
+# servers.
 _SERVERS = "consul"
 # Consul's limits on metadata keys and values.
 _META_KEY = re.compile("(?!consul-)[A-Za-z0-9_-]{1,128}")
@@ -152,7 +154,8 @@ class Check:
 class ConsulDetails:
     """All that is mirrored of a service."""
 
-    # The body for `agent/service/register`, without checks and marks.
+    # The body for `agent/service/register`, without checks and without the import's
+    # marks.
     service: dict[str, Any]
     checks: tuple[Check, ...]
     # The reason for the maintenance; None outside maintenance.
@@ -292,7 +295,8 @@ class Consul(ApiAdapter[ConsulDetails]):
     async def _refuse_to_replace(self, record: ConsulRecord) -> None:
         """Raise Refused if the copy would replace a service's own registration.
 
-        A registration without checks is replaced by any other with the same id.
+        That can happen if the registration has no checks, as any new registration with
+        the same id then replaces it.
         """
         if record.service_id not in self._own_ids:
             return
@@ -332,8 +336,8 @@ class Consul(ApiAdapter[ConsulDetails]):
             return await self._end_maintenance(record, found, is_listed=is_listed)
         if found.key != record.key:
             return ""
-        # The copy's service has registered here from another address, so the copy is
-        # not needed.
+        # The service has not taken over its copy, so it must have registered here from
+        # another address. The copy is then not needed.
         if not found.is_claimed:
             await self.remove(found)
             return ""
@@ -419,7 +423,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         await self.there.ask("PUT", "/v1/catalog/register", body)
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
-        """Only check that it is listed: Consul's catalog needs no renewals."""
+        """Only check that the export is listed: Consul's catalog needs no renewals."""
         return is_listed
 
     async def withdraw(self, key: Key) -> None:
@@ -445,7 +449,8 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
         elif is_source:
-            # The last record with a key wins, so sort passing records last.
+            # If several records have the same key, the last one wins. So sort passing
+            # records last.
             listing.add(sorted(records, key=_is_failing, reverse=True))
             twins.extend(_twins(records))
         else:  # A service's own registration must win over a copy of it.
@@ -533,7 +538,7 @@ def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
 def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
     """Return a service's own checks, and a check for its node if needed.
 
-    Without any check, a copy would outlive its instance.
+    A copy needs at least one check, or it would outlive its instance.
     """
     own: list[Check] = []
     of_node: list[_Check] = []
@@ -554,7 +559,7 @@ def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
 
 
 def _defined(details: ConsulDetails) -> object:
-    """Return the parts of a copy that only registering again can change."""
+    """Return the parts of a copy that can be changed only by registering again."""
     return details.service, [(c.id, c.name, c.is_reported) for c in details.checks]
 
 

@@ -71,7 +71,8 @@ class EarlierDetails:
     fields: dict[str, object]
     is_healthy: bool
     # True if the last heartbeat was recent, by the source's clock. If such a
-    # registration disappears, it was deregistered and did not expire.
+    # registration disappears, it must have been deregistered, as it cannot have expired
+    # yet.
     is_fresh: bool
     # True if the registration has named checks. They cannot be copied, because a list
     # shows only their results.
@@ -171,7 +172,10 @@ class Earlier(SourceAdapter[EarlierDetails]):
             return 0
 
     async def _count_unlisted_instances(self) -> int:
-        """Count with `GET /why`, as a registry like ours lists each address once."""
+        """Count unlisted instances with `GET /why`.
+
+        A registry like ours lists only one instance for each address.
+        """
         unlisted = []
 
         async def count(name: str) -> None:
@@ -184,7 +188,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         return sum(unlisted)
 
     async def still_has(self, record: EarlierRecord) -> bool:
-        """True if an unlisted id still exists, hidden by another id at its address."""
+        """True if an id still exists, but is hidden by another id at its address."""
         if not self._is_like_ours:
             return False
         path = f"/instances/{quote(record.service_id, safe='')}"
@@ -223,7 +227,7 @@ def _as_refusal(answer: ReplicaResponse) -> Iterator[None]:
 
 
 def services_in(document: object) -> Iterator[tuple[str, list[object] | None]]:
-    """Return the services in a list, each with its instances, or None if not shown.
+    """Yield each service's name and instances (None if the list omits them).
 
     The documentation of the earlier registry shows the response to ``GET
     /services/{name}``, but not that of ``GET /services``. So any shape is accepted that

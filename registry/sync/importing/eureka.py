@@ -38,8 +38,8 @@ LEASE_S, RENEWAL_S = 90, 30
 # The suffix of an export's id. With it, an export never replaces the service's own
 # registration at the source.
 EXPORT_SUFFIX = ":registry"
-# Values that mean "no override". An override to UP shows in the status, and is not
-# copied.
+# Values that mean "no override". An override to UP is not copied as an override, as the
+# instance's status already shows it.
 _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease length for a registration that never expires.
 _ENDLESS_S = 2**31 - 1
@@ -59,7 +59,7 @@ _NOT_COPIED = (
 Document = dict[str, Any]
 
 
-# Older servers write a list of one element as that element.
+# Older Eureka servers write a list with one element as just that element.
 class _Application(msgspec.Struct):
     instance: list[Document] | Document | None = None
 
@@ -111,7 +111,7 @@ class _Instance(msgspec.Struct, rename="camel"):
 class EurekaDetails:
     """All that is mirrored of an instance."""
 
-    # The instance as a client would register it, without marks.
+    # The instance as a client would register it, without the import's marks.
     instance: Document
     # The overridden status, or '' if there is none.
     override: str
@@ -124,7 +124,8 @@ async def api_path(root: Side, source: Source) -> str:
     """Find the API: Spring's server has it at `/eureka`, Netflix's at `/eureka/v2`."""
     named = source.url.removeprefix(source.root).removesuffix("/apps")
     paths = [named, f"{named}/v2"] if named else ["/eureka", "/eureka/v2", ""]
-    with suppress(RegistryError):  # The first read reports the error.
+    # Ignore errors here: the first read of the source will report them.
+    with suppress(RegistryError):
         for path in paths:
             reply = await root.ask("GET", f"{path}/apps/delta", also=(NOT_FOUND,))
             if reply.status != NOT_FOUND:
@@ -139,7 +140,10 @@ class Eureka(ApiAdapter[EurekaDetails]):
     _newest: set[Key]
 
     def advice(self, status: int) -> str:
-        """Return advice for a refusal. It has no sample URL, as logins are redacted."""
+        """Return advice for a refusal.
+
+        The advice has no sample URL, because the login in such a URL would be redacted.
+        """
         if status not in DENIED:
             return ""
         advice = "write its user and password into the URL, as in defaultZone"
@@ -200,8 +204,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
-            # This may be a former id of the newest instance at this address. Its copy
-            # would be listed in place of that instance.
+            # This id may be a former id of the newest instance at this address. A copy
+            # with this id would be listed in place of the newest instance.
             raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
@@ -229,8 +233,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
         found = await self.find(record)
         if found is None:
             return ""
-        # Register it again without the import's mark. Keep the current metadata, to
-        # which the service may have added.
+        # Register the instance again without the import's mark. Keep the current
+        # metadata, as the service may have added keys to it.
         if found.copy_mark:
             metadata = {"metadata": found.details.instance["metadata"]}
             await self._register(record.key, _registered(record.details) | metadata)
@@ -239,7 +243,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
             return ""
         if found.copy_mark or (is_listed and await self._is_at_source(record)):
             return f"it still has the override {override}, as at the source"
-        # At the source, the override has ended with the registration.
+        # The override came from the source, where it has ended together with the
+        # registration. So remove it here, too.
         path = f"{HERE}{_path(record.key)}/status"
         await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
@@ -277,8 +282,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
                 instance["metadata"].pop("registry.check", None)
         # Eureka would ignore a registration with an older timestamp.
         instance.pop("lastDirtyTimestamp", None)
-        # Eureka ignores a registration that changes the status between OUT_OF_SERVICE
-        # and UP, so use DOWN.
+        # Use DOWN in place of OUT_OF_SERVICE. Eureka ignores a registration that
+        # changes the status from OUT_OF_SERVICE to UP, or back.
         if instance.get("status") == "OUT_OF_SERVICE":
             instance["status"] = "DOWN"
         await self.there.ask("POST", _path((app,)), {"instance": instance})

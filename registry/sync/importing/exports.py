@@ -86,8 +86,8 @@ class Exports[D]:
             export.record, export.result, export.note = record, result, note
             export.due_s = self._now_s() + RENEW_EVERY_S
 
-        # Export leaders last, so that a former leader has lost the tag ``leader`` by
-        # then.
+        # Export leaders last, so that a former leader loses the tag ``leader`` before
+        # the new leader gets it.
         leaders = {k for k, one in wanted.items() if self._adapter.has_leader_tag(one)}
         others = [key for key in wanted if key not in leaders]
         with reporting(self._events, self._report):
@@ -96,7 +96,10 @@ class Exports[D]:
             await for_each(sorted(leaders), settle, at_once=CONCURRENT_QUESTIONS)
 
     async def withdraw_all(self) -> None:
-        """Remove all exports, as the source would not notice when an instance dies."""
+        """Remove all exports.
+
+        If they stayed, the source would not notice when an exported instance dies.
+        """
         try:
             with reporting(self._events, self._report):
                 await self._withdraw(list(self._exports))

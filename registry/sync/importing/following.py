@@ -3,8 +3,8 @@
     source -> read -> compare with this registry, copy      renew the copies
                         +-> with --both-ways: export
 
-Reading, copying and exporting are three tasks. So if the source hangs, no lease expires
-in this registry, and vice versa.
+Reading, copying and exporting are three tasks. So if the source hangs, no copy expires
+in this registry. If this registry hangs, no export expires at the source.
 """
 
 import asyncio
@@ -64,13 +64,17 @@ class Run[D]:
         return self._mirror.refused + len(self._there.gaps) + not_exported
 
     async def run(self, *, is_followed: bool) -> int:
-        """Copy everything, and follow if wanted; return how many are missing."""
+        """Copy all instances, and keep following the source if ``is_followed``.
+
+        Return how many instances could not be copied or exported.
+        """
         await self._copy_once()
         try:
             if not is_followed:
                 hidden = await self._adapter.count_hidden()
                 if hidden:
-                    # Unlisted instances may have just registered, so copy once more.
+                    # The instances that were not in the list may have registered just
+                    # after it was read, so copy once more.
                     await self._copy_once()
                     hidden = await self._warn_of_hidden()
                 return self.missing + hidden
@@ -103,7 +107,7 @@ class Run[D]:
             await self._compare()
 
     async def export(self) -> None:
-        """With --both-ways: apply this registry's last list at the source."""
+        """With --both-ways: export this registry's latest instances to the source."""
         if self._exports and not self._adapter.leads_here:
             await self._exports.update(self._there, self._here)
 
@@ -158,8 +162,9 @@ class Run[D]:
         raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
-        # Compare with the time of the source's last response, not with the current
-        # time. This registry is read only after a new list has come from the source.
+        # This registry is read only after a new list has come from the source. So
+        # measure its silence up to the source's last response, and not up to the
+        # current time.
         while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):

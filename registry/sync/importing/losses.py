@@ -1,4 +1,4 @@
-"""Why this registry lacks a copy that it has accepted, and what the user can do."""
+"""Explains why an accepted copy is missing here, and what the user can do."""
 
 from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.rules import rules_of

@@ -73,7 +73,8 @@ class Sightings:
         [[], [], [], []]
 
         A list is read in parts, and the source may restart between them. So a service
-        must be missing in two lists, and the witness must be in the second list.
+        has left only if it is missing in two lists, and the witness is in the second of
+        these lists.
         """
         self._number += 1
         witness_since = self._number
@@ -117,8 +118,8 @@ class Tracked[D]:
     renewed_s: float = 0.0
     # The record's stamp when the instance was last seen to have moved or ended.
     stamp: str = ""
-    # A copy from a former run is not removed before this time. Its service may have
-    # moved here, and needs time to show that.
+    # A copy from a former run is not removed before this time. The service may have
+    # moved to this registry, and needs time to send a heartbeat or a check result.
     spared_until_s: float = 0.0
     # True if the copy exists here, but is not listed because another id has its
     # address.
@@ -161,7 +162,10 @@ class Mirror[D](ABC):
         return
 
     def outlook(self) -> str:
-        """Return a warning about the copies when the command ends; may be empty."""
+        """Return a warning about what happens to the copies after the command ends.
+
+        The warning may be empty.
+        """
         return ""
 
     @abstractmethod
@@ -202,11 +206,11 @@ class MarkedMirror[D](Mirror[D]):
                                 +- it is deregistered here                 -> ENDED
                                 +- the source has ended it                 -> LEFT
 
-    The lists of the source and of this registry only select the instances to examine.
-    Before each write, the copy is read again. That way, the import never replaces or
-    ends a registration that the service itself has just made. An instance that has
-    moved or ended is copied again only if it is missing here and registers again at the
-    source.
+    In the diagram, "there" is the source, and "here" is this registry. The lists of the
+    two are used only to select the instances to examine. Before each write, the copy is
+    read again. That way, the import never replaces or ends a registration that the
+    service itself has just made. An instance that has moved or ended is copied again
+    only if it is missing here and registers again at the source.
 
     A 200 response does not prove that a copy is there: the next copy may end or hide
     it. So new copies are read back before they are reported, and a copy that has
@@ -258,8 +262,8 @@ class MarkedMirror[D](Mirror[D]):
             for key, tracked in self._tracked.items()
         ]
         with reporting(self._events, self._report):
-            # Handle leaders last, so that a former leader has lost the tag ``leader``
-            # by then.
+            # Handle elected leaders last, so that a former leader loses the tag
+            # ``leader`` before the new leader gets it.
             for is_elected in (False, True):
                 some = [p for p in pairs if p[0].record.is_elected == is_elected]
                 work = (pair for pair in some if self._needs_work(*pair))
@@ -340,7 +344,8 @@ class MarkedMirror[D](Mirror[D]):
         left = set(self._sightings.add(listed))
         records = [one for one in there.records.values() if not one.export_mark]
         self._shared = shared_places(records)
-        # A copy must not replace a service that is registered here, either.
+        # Include this registry's records: a copy must replace neither another copy nor
+        # a service that is registered here.
         shared = shared_places([*records, *here.records.values()])
         for record in records:
             is_shared = record.place in shared
@@ -359,7 +364,7 @@ class MarkedMirror[D](Mirror[D]):
                 del self._tracked[key]
 
     def _adopt(self, unlisted: Iterable[Registrant[D]]) -> None:
-        """Track the copies from a former run that the source no longer lists.
+        """Track a former run's copies whose instances the source no longer lists.
 
         Either their services move here, or their leases end. The copies are not removed
         at once, as the source may just have been restarted.
@@ -429,8 +434,8 @@ class MarkedMirror[D](Mirror[D]):
             # its address. So remove the copy.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
-            # The source also lists the local instance, so the two are different
-            # instances.
+            # If the source also lists the local instance, then the local instance and
+            # the copy's instance are two different instances.
             if local.key in self._tracked:
                 self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
             else:  # The copy's service has registered here under a new id.
@@ -475,8 +480,9 @@ class MarkedMirror[D](Mirror[D]):
         record = tracked.record
         is_adopted = copy is not None and self._allows(tracked, Trigger.FOUND_HERE)
         if tracked.written is None or copy is None:
-            # Mark the copy for reading back before writing it. The write may fail
-            # halfway, if another copy replaces this one between its steps.
+            # Mark the copy to be read back, and do so before the write. The write has
+            # several steps, and may fail halfway if another copy replaces this one
+            # meanwhile.
             self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:

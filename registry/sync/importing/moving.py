@@ -1,6 +1,7 @@
-"""The rules for copies from the earlier registry, which go through our own API.
+"""The rules for copies from the earlier registry, written through our own API.
 
-    look: copy new services, end those that left     renew: keep copied leases alive
+``look`` copies new services, and ends those that have left the source. ``renew`` keeps
+the leases of the copies alive.
 
 A copy has the same id as at the source, so this registry recognizes the heartbeats of a
 client that has switched over. A copy has no mark in its metadata, and is written only
@@ -109,9 +110,9 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._end(self._sightings.add(ids), len(ids))
 
     async def _read_back(self) -> None:
-        """Check that the copies still exist at the addresses of new copies.
+        """Read back all copies at the addresses that have just got a new copy.
 
-        A new copy may have replaced others at its address.
+        A new copy may have replaced other copies at its address.
         """
 
         async def confirm(tracked: Tracked[EarlierDetails]) -> None:
@@ -129,14 +130,15 @@ class EarlierMirror(Mirror[EarlierDetails]):
         self._keep_last_events()
 
     async def _explain_end(self, tracked: Tracked[EarlierDetails], cause: str) -> None:
-        """Decide whether an ended copy was lost, or ended for a good reason."""
+        """Decide whether a copy that ended was lost, or was ended on purpose."""
         tracked.written = tracked.heartbeat = None
         is_shared = tracked.record.place in self._shared
         if cause and not losses.is_loss(cause, is_shared=is_shared):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
-            # Through our own API, one service's ids at one address always form one
-            # instance. So the schema matters only if another service replaced the copy.
+            # In our own API, all ids of one service at one address form one instance,
+            # whatever the schema. So the schema needs checking only if another service
+            # replaced the copy.
             is_replaced = kind_of(cause) is CauseKind.REPLACED
             separates = not is_replaced or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
@@ -180,7 +182,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _may_return(self, record: EarlierRecord, state: Living | Gone) -> bool:
-        """True if another service replaced a copy, and both can now coexist."""
+        """True if another service replaced this copy, and the two can now coexist."""
         return (
             state.service_name == record.name
             and kind_of(state.cause) is CauseKind.REPLACED
@@ -189,7 +191,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         )
 
     async def _successor(self, record: EarlierRecord) -> str:
-        """Return another service that has this address here, or ''.
+        """Return another service that is registered here at this address, or ''.
 
         Returns '' if the source also has several services at the address.
         """
@@ -204,7 +206,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return losses.can_separate(await self._read("/upgrade", Upgrade))
 
     async def _renew(self, tracked: Tracked[EarlierDetails]) -> None:
-        """Renew a copy's lease, until the service renews it itself or it has ended."""
+        """Renew a copy's lease, unless the service now does that, or the copy ended."""
         record, index = tracked.record, 0
         if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
             return
@@ -225,7 +227,10 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _undo_revival(self, tracked: Tracked[EarlierDetails]) -> bool:
-        """End a copy again if it was replaced just before our heartbeat revived it."""
+        """Deregister a replaced copy that our heartbeat has revived by accident.
+
+        That happens if another service replaces the copy just before the heartbeat.
+        """
         record = tracked.record
         state = await self._state(record)
         if state is None or kind_of(state.cause) is not CauseKind.REVIVED:
@@ -288,11 +293,12 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return (await self._asker.write(method, _path(route, record))).index
 
     async def _register(self, record: EarlierRecord) -> tuple[int, str]:
-        """Return the log index of the registration, and a note on what it lacks."""
+        """Register a copy. Return its log index, and a note on what was left out."""
         details, fields = record.details, dict(record.details.fields)
         notes = [WITHOUT_NAMED_CHECKS] if details.has_named_checks else []
-        # Add no default health endpoint to an unhealthy service with named checks. A
-        # passing endpoint would overrule the named check that fails.
+        # Do not add the default health endpoint to an unhealthy service that has named
+        # checks. If the endpoint passed, the copy would be healthy although a named
+        # check fails.
         may_guess = self._health_endpoint and (
             details.is_healthy or not details.has_named_checks
         )

@@ -47,7 +47,7 @@ MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
 DENIED = (401, 403)
 _OUR_API = "a service registry"
-# Consul responds with 500 both when it refuses a write and when it has no leader.
+# Consul responds with 500 in two cases: if it refuses a write, and if it has no leader.
 _SERVER_ERROR = 500
 _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
@@ -86,7 +86,8 @@ class SourceResponse:
 
     def cluster_id(self) -> str:
         """Read the id from a response to `GET /cluster`. Raises Refused."""
-        # Other commands can do without the id, but an import marks its copies with it.
+        # Other commands work without the cluster id, but an import needs it to mark its
+        # exports.
         if self.decoded(dict).get("cluster_id") is None:
             raise Refused(
                 f"{self.url} does not answer as {_OUR_API} does: it has no id"
@@ -105,7 +106,7 @@ class SourceResponse:
 
 
 class ApiTransport(HttpTransport):
-    """The client's transport, with requests in the APIs of Eureka and Consul."""
+    """The client library's transport, extended for Eureka's and Consul's APIs."""
 
     # Whether to collect warnings. False for the source, whose texts may echo a secret.
     _notes_all = False
@@ -207,7 +208,10 @@ class Side:
             await asyncio.sleep(PAUSE_S)
 
     async def listing(self, path: str, *, within_s: float = ANSWER_S) -> SourceResponse:
-        """GET a list. Raises like ``ask``, and Unavailable if the list may be stale."""
+        """GET a list. Raises what ``ask`` raises.
+
+        Also raises Unavailable if the list may be stale.
+        """
         for _ in range(len(self.urls)):
             reply = await self.ask("GET", path, within_s=within_s)
             if not reply.is_leaderless:
@@ -266,7 +270,8 @@ class ApiAdapter[D](MarkingAdapter[D]):
     """The base for Eureka and Consul. The source may also be a registry like ours."""
 
     source: Source
-    # The source's API, and the same server without the path of that API.
+    # ``there`` is the source's Eureka or Consul API. ``root`` is the same server,
+    # without that API's path.
     there: Side
     root: Side
     here: Side
@@ -290,10 +295,13 @@ class ApiAdapter[D](MarkingAdapter[D]):
 
     @abstractmethod
     def _datacenter_of(self, record: Registrant[D]) -> str:
-        """Return the datacenter that a failover instance's id names, or ''."""
+        """Return the datacenter named in the id of a remote instance, or ''."""
 
     async def _drop_stand_ins(self, listing: InstanceList[D], side: Side) -> None:
-        """Drop a failover's remote instances, whose copies would look local."""
+        """Drop the remote instances that are listed because of a failover.
+
+        Their copies would look like local instances.
+        """
         named = {key: self._datacenter_of(one) for key, one in listing.records.items()}
         linked = await side.linked() if any(named.values()) else ()
         for key, there in named.items():
@@ -319,7 +327,7 @@ class ApiAdapter[D](MarkingAdapter[D]):
         return ""
 
     async def read_source(self) -> InstanceList[D]:
-        """Read the source, and check that its address does not lead to ourselves."""
+        """Read the source, and check that its address does not lead to our cluster."""
         there = await self._list_source()
         cluster = await self.root.cluster_id() or ""
         if not cluster and self._last_id and not self.leads_here:

@@ -1,7 +1,8 @@
 """The states of an imported instance, and each mirror's transition table. No I/O.
 
-1. An instance begins as NEW. Only a copy from a former run that the source no longer
-   lists begins as COPIED. LEFT is the last state: the mirror forgets the instance.
+1. An instance begins as NEW. The exception is a copy from a former run whose instance
+   the source no longer lists: it begins as COPIED. LEFT is the last state: the mirror
+   forgets the instance.
 2. A mirror (`mirror.py`) never sets a state directly. It names what has happened (a
    trigger), and its table gives the next state.
 3. A mirror asks its table whether it may copy an instance, or end its copy.
@@ -35,7 +36,7 @@ class State(StrEnum):
 
 
 class Trigger(Enum):
-    """What a mirror has done with an instance, or has found out about it."""
+    """An event for an instance: something that a mirror did, or found out."""
 
     # The import has made, replaced or revived the copy, or renewed a refused one.
     WRITTEN = auto()
@@ -51,11 +52,11 @@ class Trigger(Enum):
     UNHIDDEN = auto()
     # The service itself has registered here, or has reported a check of its copy.
     TAKEN_OVER = auto()
-    # The copy has ended for a good reason, such as a deregistration.
+    # The copy was ended on purpose, for example by a deregistration.
     ENDED_HERE = auto()
     # The instance is missing here after its move, but the source still lists it.
     MISSING_HERE = auto()
-    # The instance that was missing is listed here again.
+    # The instance had gone missing from this registry, and is now listed here again.
     BACK_HERE = auto()
     # The instance is missing here, and has registered again at the source.
     BACK_AT_SOURCE = auto()
@@ -85,8 +86,8 @@ MARKED_TRANSITIONS: Transitions = {
     # An instance that was found here is reported as "known", but then treated like any
     # other copy.
     Trigger.FOUND_HERE: ImportTransition((_S.NEW,), _S.COPIED),
-    # A new copy may be released before it is read back. So REJECTED and LOST can also
-    # occur in the released states.
+    # A new copy may reach a _RELEASED state before it is read back. So REJECTED and
+    # LOST can also occur in those states.
     Trigger.REJECTED: ImportTransition(_MANAGED + _RELEASED, _S.REFUSED),
     Trigger.LOST: ImportTransition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
     Trigger.HIDDEN: ImportTransition(_MANAGED, _S.REFUSED),

@@ -204,7 +204,7 @@ async def whole(content: aiohttp.StreamReader) -> bytes:
 
 
 def extend(buffer: bytearray, data: bytes) -> None:
-    """Append to a line of a watch. Raises ApiError if that gets too long."""
+    """Append data to a watch event's line. Raises ApiError if it gets too long."""
     buffer += data
     if len(buffer) > MAX_BYTES:
         raise ApiError(_TOO_LONG)

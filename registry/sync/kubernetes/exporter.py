@@ -1,4 +1,4 @@
-"""The reverse direction: writes the registry's instances into EndpointSlices.
+"""Writes the registry's instances into EndpointSlices of Kubernetes.
 
 1. It writes only while its lists from Kubernetes and from the registry are current.
 2. Each slice records the id of the registry that it came from. If that registry loses
@@ -169,7 +169,7 @@ class Exporter:
             self._updated.set()
 
     async def run(self, target: TargetRegistry) -> None:
-        """Run until cancelled. It may be called again then."""
+        """Run until cancelled. After a cancellation, this may be called again."""
         tasks: dict[_Export, asyncio.Task[None]] = {}
         try:
             async with asyncio.TaskGroup() as group:

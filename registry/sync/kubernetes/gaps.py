@@ -36,7 +36,7 @@ class Gaps:
         return [self.ends_s[key]]
 
     def note_slice(self, key: Key, now_s: float) -> list[float]:
-        """Note that a listed Service has a new slice, and shorten its grace period.
+        """Shorten a Service's grace period, now that the Service has a new slice.
 
         Its other slices will follow shortly.
         """

@@ -85,7 +85,8 @@ class OtherInstances:
             pause_s = backoff.next_s()
 
     async def _stream(self, target: TargetRegistry, url: str) -> None:
-        # Consistent, so that a replica that lags does not bring back ended instances.
+        # Use a consistent read, so that a lagging replica does not bring back ended
+        # instances.
         path = path_of("events", service=self.name, consistent="true")
         parser = EventParser()
         stream = target.transport.stream(url, path, _HEADERS, silence_s=SILENCE_S)

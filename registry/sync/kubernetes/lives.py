@@ -10,7 +10,7 @@
    stays for LINGER_S. If the Service is deleted meanwhile, the copy is deregistered
    normally, not as a crash. The copy ends at once if another pod gets its address.
 5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
-   that vanishes is lost only if it had failed at least EXIT_S before.
+   that vanishes counts as lost only if it failed at least EXIT_S before it vanished.
 """
 
 from collections import Counter
@@ -32,15 +32,16 @@ REPLACE_S = 2.0
 # A pod that vanishes within this time after failing may be a Job that has finished. By
 # default, the sidecars of a Job get this long to stop.
 EXIT_S = 30.0
-# How long the unhealthy copy of a lost pod stays. Deleting a namespace may wait for its
-# pods before it deletes the Services, and that must not look like a crash.
+# How long the unhealthy copy of a lost pod stays. When a namespace is deleted,
+# Kubernetes may wait for the pods to end before it deletes the Services. That must not
+# look like a crash.
 LINGER_S = 60.0
 NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# How many lost pods are remembered after their copies are due to end, so that the crash
-# can still be reported if the registry was unreachable.
+# How many losses of pods are remembered after the pods' copies should have ended. With
+# these, a crash can still be reported if the registry was unreachable at the time.
 MAX_LOSSES = 1_000
 
 
@@ -59,7 +60,7 @@ class Pod(NamedTuple):
 
 
 def pods_in(one: Slice | None) -> Iterator[Pod]:
-    """Return the pods of a slice that Kubernetes or a person has written."""
+    """Return the pods of a slice, or nothing if a sync has written the slice."""
     if one is None or one.is_ours:
         return
     ports = tuple((p.name, p.port, p.app_protocol) for p in one.ports or () if p.port)
@@ -79,7 +80,7 @@ def pods_in(one: Slice | None) -> Iterator[Pod]:
 
 
 class Lives:
-    """A Service's slices, and the history of its pods that follows from them."""
+    """A Service's slices, and the history of its pods as the slices show it."""
 
     def __init__(self, origin_of: Callable[[Pod], str]) -> None:
         self._origin = origin_of
@@ -100,7 +101,7 @@ class Lives:
         self.losses: dict[str, str] = {}
 
     def forget_failures(self) -> None:
-        """Call this when the pods are not listed any more."""
+        """Forget all failures. Call this when the pods are no longer listed."""
         self._failed, self._lingering, self.losses = {}, {}, {}
 
     def set_slice(
@@ -212,7 +213,7 @@ class Lives:
                 self._failed.setdefault(pod.uid, -inf if trouble else now_s)
 
     def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
-        """Restore a loss from a copy whose pod is gone."""
+        """Record that a pod was lost, given a copy whose pod no longer exists."""
         if trouble == NOT_READY:
             self._lose(origin, VANISHED)
 
@@ -233,7 +234,10 @@ class Lives:
         return chain(*map(pods_in, self.slices.values()))
 
     def living(self, family: str) -> list[Pod]:
-        """Return the pods. If two share an address, the later in the list wins."""
+        """Return the pods of one address family, in order of precedence.
+
+        If two pods share an address, the caller should use the one that comes later.
+        """
         pods = sorted(self._pods(), key=lambda pod: (pod.is_serving, pod.name, pod.uid))
         pods = [*self._vanished, *pods]
         ended = {pod.uid for pod in pods if pod.is_terminating}

@@ -26,11 +26,11 @@ class Names:
         # Maps each name to the namespace that owns it. This covers the names that are
         # in use, or are not reserved yet.
         self.owners: dict[str, str] = {}
-        # The owners from earlier decisions. They keep their names even if the registry
-        # has no reservation.
+        # The owners that earlier calls of ``decide`` chose. An owner keeps its name
+        # even if the registry has no reservation for that name.
         self._remembered: dict[str, str] = {}
-        # Maps a name that is moving to its former namespace, which is still listed
-        # under it.
+        # For each name that is moving to a new namespace: the former namespace, whose
+        # pods are still listed under that name.
         self._former: dict[str, str] = {}
         self._is_moving = False
 
@@ -64,11 +64,11 @@ class Names:
         self._is_moving = bool(lost)
 
     def is_listed(self, name: str, namespace: str) -> bool:
-        """True if the pods of this namespace are to be listed under the name."""
+        """True if this namespace's pods should be listed under the service name."""
         return namespace == (self._former.get(name) or self.owners.get(name))
 
     def moved(self) -> set[str]:
-        """Return the origins of the copies whose name has gone to another namespace."""
+        """Return the origins of the copies whose name another namespace now owns."""
         return {
             copy.origin
             for copy in (self._reserved.copies if self._is_moving else ())
@@ -76,7 +76,7 @@ class Names:
         }
 
     def problem(self, name: str, namespace: str) -> str:
-        """Return what is wrong if a Service of this namespace asks for the name."""
+        """Return why this namespace cannot use the name, or '' if it can."""
         owner = self.owners[name]
         if owner == namespace:
             return ""

@@ -50,7 +50,7 @@ def _ours(given: dict[str, str]) -> dict[str, str]:
 
 
 class Port(_Fields):
-    """A port of a Service or of a slice. The name says which ones correspond."""
+    """A port of a Service or of a slice. Matching ports have the same name."""
 
     name: str = ""
     port: int | None = None
@@ -106,7 +106,7 @@ class Reference(_Fields):
 
 
 class Endpoint(_Fields):
-    """One pod or instance. Only its first address has a meaning."""
+    """One pod or instance. Only the first of its addresses is used."""
 
     addresses: tuple[str, ...]
     conditions: Conditions = msgspec.field(default_factory=Conditions)

@@ -37,7 +37,7 @@ class Labels(NamedTuple):
     warning: str = ""
 
     def over(self, of_service: Mapping[str, Any]) -> tuple[dict[str, object], str]:
-        """Return the fields of the instance, and the pod's mistake, if any."""
+        """Apply the pod's fields over the Service's. Also return any problem."""
         fields, problem = dict(of_service), self.problem
         if self.version:
             fields["version"] = self.version

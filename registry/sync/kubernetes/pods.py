@@ -5,8 +5,8 @@ Services and slices arrive through different watches, so either may be ahead. Th
 
 1. While a Service has a mistake, its last valid settings apply. If this process has
    seen no valid settings, only the wrong keys are ignored.
-2. If ignoring them leaves the name or port in doubt, or a slice lacks the port, ready
-   pods keep the copies that they have.
+2. Ready pods keep their existing copies if ignoring the wrong keys leaves the name or
+   port in doubt, or if a slice lacks the port.
 3. With ``--read-pods`` a third watch delivers the pods' labels. A pod that appears
    before its labels waits for them, at most for LABELS_S. After that its copy is
    partial: it has no version, and replaces an existing copy only if the pod's health
@@ -84,7 +84,10 @@ class Joined:
 
     @property
     def listed_name(self) -> str:
-        """The name, or likely name, of its pods in the registry; '' if not listed."""
+        """The service name of the pods in the registry; '' if they are not listed.
+
+        If the Service has no valid settings, this is the likely name.
+        """
         if self.settings is not None:
             return "" if self.settings.gets_slices else self.settings.name
         if not (self.service and self.service.spec.selector and self.reading.is_broken):
@@ -129,7 +132,7 @@ class Joined:
         return [until_s] if ahead else []
 
     def relabel(self) -> None:
-        """Call this when the labels of its pods may have changed."""
+        """Rebuild the copies at the next read, as the pods' labels may have changed."""
         self._is_current = False
 
     def recall(self, copies: Iterable[Copy], now_s: float) -> None:
@@ -145,7 +148,7 @@ class Joined:
         self._is_current = False
 
     def expire(self, now_s: float) -> None:
-        """Forget the pods, and the waits for labels, whose time is over."""
+        """Forget the expired pods, and stop waiting for labels that are overdue."""
         self.lives.expire(now_s)
         self._waiting = {u: at_s for u, at_s in self._waiting.items() if at_s > now_s}
         self._is_current = False
@@ -253,7 +256,7 @@ class Joined:
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the Service's port that is listed, or else the slice's port."""
+    """Return the port that the settings name: the Service's, or else the slice's."""
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)
     return next(one for one in ports if one.name == settings.port)

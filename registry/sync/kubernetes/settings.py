@@ -42,7 +42,7 @@ class ServiceSettings:
 
     # The name in the registry.
     name: str
-    # The name of the Service's port; the only port of a Service may have an empty one.
+    # The name of the Service's port. It may be empty if the Service has only one port.
     port: str
     # True if the Service gets slices from the registry. False if its pods are listed in
     # the registry.

@@ -27,7 +27,8 @@ MAX_ENDPOINTS = 100
 # name of the service, the id of the registry, and the resolved names as "HOST=IP
 # HOST=IP".
 FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
-# The controllers of Kubernetes that make slices: from a selector, and from Endpoints.
+# The two Kubernetes controllers that make slices. The first works from a Service's
+# selector, and the second from an Endpoints object.
 SELECTED = "endpointslice-controller.k8s.io"
 MIRRORED = "endpointslicemirroring-controller.k8s.io"
 # A problem's message names objects until their names add up to this many characters.
@@ -98,7 +99,8 @@ def left_over(
     objects, about = [], service.metadata
     if MIRRORED in managers.values() and (names or is_filled):
         objects.append(f"endpoints/{about.name}")
-    # If there are too many, the rest are named once these have been deleted.
+    # If there are too many slices to name, the message names the rest after the user
+    # has deleted the first ones.
     for name in names:
         if sum(map(len, objects)) < MAX_NAMED_CHARS:
             objects.append(f"endpointslice/{name}")
@@ -117,7 +119,10 @@ def plan(
     backends: Iterable[Backend],
     present: Mapping[str, Slice],
 ) -> list[Write]:
-    """Return the writes that leave exactly these backends. Deletions come last."""
+    """Return the writes after which the slices have exactly these backends.
+
+    Deletions come last.
+    """
     groups: dict[tuple[str, int], dict[str, Backend]] = {}
     for one in sorted(backends):
         groups.setdefault((family_of(one.ip) or "", one.port), {})[one.ip] = one
@@ -182,7 +187,8 @@ def _ports(
 ) -> Iterator[Port]:
     """Yield a slice's ports.
 
-    The chosen port leads to the instance's port, and the others to their targetPort.
+    The port that the settings name gets the instance's registered port number. The
+    other ports get their targetPort.
     """
     for one in service.spec.ports:
         target = one.target_port if isinstance(one.target_port, int) else 0

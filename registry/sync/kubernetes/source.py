@@ -47,7 +47,10 @@ class KubernetesSource(Source):
         *,
         reads_pods: bool = False,
     ) -> None:
-        """Empty ``namespaces`` means all. Slices are written only in ``writable``."""
+        """Watch ``namespaces``, or all namespaces if it is empty.
+
+        Slices are written only in the namespaces in ``writable``.
+        """
         super().__init__(name)
         self.identity = api.identity
         self._api = api
@@ -115,8 +118,8 @@ class KubernetesSource(Source):
             copies = self._recalled.pop(key)
             if joined is not None and joined.listed_name:
                 joined.recall(copies, now_s)
-        # A Service that was recreated has forgotten which of its pods had failed.
-        # Restore that from its copies.
+        # When a Service is recreated, we lose the record of which of its pods had
+        # failed. Restore that record from the Service's copies.
         for key, copies in _by_service(self._copies_in_gaps()).items():
             if (joined := self._joined.get(key)) and joined.listed_name:
                 joined.recall(copies, now_s)
@@ -214,7 +217,11 @@ class KubernetesSource(Source):
         }
 
     def _awaits_pods(self, namespace: str) -> str:
-        """Delay the first list until the pods' labels are read, or reading fails."""
+        """Return NOT_READ while the first read of the pods' labels is pending.
+
+        That delays the source's first listing until the labels are read, or reading
+        them has failed.
+        """
         is_awaited = self._pods and self._pods.error(namespace) == NOT_READ
         return NOT_READ if is_awaited else ""
 
@@ -230,7 +237,8 @@ class KubernetesSource(Source):
     def _on_state(self) -> None:
         errors = self._errors()
         if self.error and NOT_READ in errors.values():
-            return  # The first list waits until each namespace is read or has failed.
+            # Delay the first listing until each namespace has been read, or has failed.
+            return
         namespace, error = next(iter(errors.items()), ("", ""))
         if len(errors) == len(self._watches):
             self.failed(error)

@@ -38,7 +38,10 @@ class _Event(msgspec.Struct):
 
 
 class Watch[T: (KubernetesService, Slice, LabelledPod)]:
-    """Lists and watches objects. After a failure, it keeps them until a new list."""
+    """Lists and watches objects.
+
+    After a failure, it keeps the known objects until it has listed them again.
+    """
 
     def __init__(
         self,

@@ -89,11 +89,12 @@ class Backlog:
             return batch(self._kept, len, max_count, max_bytes)
 
     def _move_to_disk(self) -> None:
-        """Move the lines in memory to the disk, which works again."""
+        """Move the lines from memory to the disk, now that the disk works again."""
         with self._lock:
             while self._kept:
-                # Move only a few lines at a time, because the spool first drops old
-                # lines to make room for all of them, even if the write then fails.
+                # Move only a few lines at a time. The spool drops old lines to make
+                # room for the whole batch before it writes, even if the write then
+                # fails.
                 lines = list(islice(self._kept, MOVED_AT_ONCE))
                 try:
                     self._spool.append(lines)

@@ -32,9 +32,9 @@ service LogService {{
 }}
 """
 
-# The model for password logins. It requires no roles, because such users have none in
-# projects that were set up before 0.7.0, and those projects' scripts may generate this
-# file again.
+# The model for password logins. It requires no roles, because users with passwords have
+# no roles in projects that were set up before 0.7.0. The scripts of those projects may
+# generate this file again.
 _MODEL_WITHOUT_ROLES = f"""\
 @path: '/odata/v4/logs'
 @requires: 'authenticated-user'
@@ -60,8 +60,9 @@ module.exports = class LogService extends cds.ApplicationService {
 }
 """
 
-# XSUAA gives the scopes in `authorities` to the service keys of the instance.
-# `cds add mta` refers to a role template for each role of the model.
+# XSUAA grants the scopes in `authorities` to the service keys of the XSUAA instance.
+# The role templates are needed because `cds add mta` refers to one for each role in the
+# model.
 _SECURITY = f"""\
 {{
   "scopes": [
@@ -76,7 +77,7 @@ _SECURITY = f"""\
 }}
 """
 
-# Path in the project -> content.
+# Maps each file's path in the project to its content.
 FOR_OAUTH = {
     "srv/logs.cds": _MODEL,
     "srv/logs.js": _HANDLER,

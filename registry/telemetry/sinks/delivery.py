@@ -52,7 +52,7 @@ class DeadLetters:
         self._path = directory / DEAD_LETTERS_FILE
 
     def bury(self, entry: LogEntry, reason: str) -> None:
-        """Write one entry. If the disk fails it is lost here, but stdout had it."""
+        """Write one entry. If the disk fails, the entry remains only in stdout."""
         line = orjson.dumps({"reason": reason, "entry": asdict(entry)})
         with suppress(OSError):
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -66,8 +66,8 @@ class DeadLetters:
 FIRST_ENTRIES = 50
 MAX_ENTRIES = 500
 MAX_BYTES = 256 * 1024
-# The pause after a batch that is not full, so that lines can gather. The overhead of
-# one request equals that of many lines.
+# The pause after a batch that is not full, so that more lines can accumulate. The fixed
+# cost of one request is as high as the cost of many lines.
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 5.0
@@ -111,8 +111,8 @@ class Delivery:
         self._random = random
         self._max_entries = FIRST_ENTRIES
         self._backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S, self._random)
-        # While bisecting a refused batch, the faulty entry is among the first
-        # ``_suspects`` entries of the backlog. Otherwise 0.
+        # While a refused batch is being bisected, the faulty entry is among the first
+        # ``_suspects`` entries of the backlog. At other times this is 0.
         self._suspects = 0
         # True if the sink has accepted an entry since the last refusal.
         self._accepts_others = False
@@ -240,8 +240,8 @@ class Delivery:
         is_long = self._wall_s() - self.failing_since_s >= LOGGED_AFTER_S
         is_new = not self._is_logged or (self.is_login_refused and not was_refused)
         if is_new and (is_long or needs_operator):
-            # This log line is also shipped. So if the refused entry is the only one,
-            # there is now a second entry to test the sink with.
+            # This log line is also shipped. So if the refused entry is the only one in
+            # the backlog, this line gives us a second entry to test the sink with.
             log.warning("Log sink takes nothing", reason=self.last_error)
             self._is_logged = True
         pause_s = self._backoff.next_s()

@@ -103,7 +103,10 @@ def _json_units(name: str, value: object) -> int:
 
 
 def _within(name: str, value: object, share: int) -> object:
-    """Return a value that needs at most ``share`` units as JSON, with its name."""
+    """Shorten a value, so that it and its name take at most ``share`` units.
+
+    The size is measured as JSON.
+    """
     if _json_units(name, value) <= share:
         return value
     text = value if isinstance(value, str) else orjson.dumps(value).decode()

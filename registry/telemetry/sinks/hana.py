@@ -86,7 +86,8 @@ def create_table(table: str) -> str:
     """Return the statement that creates the table, with a partition for each month.
 
     The partitioning column (the time) must be part of the primary key. The time of an
-    entry never changes, so an entry that is written again still replaces itself.
+    entry never changes, so an entry that is written again still replaces its earlier
+    row.
 
     HANA knows ``DYNAMIC INTERVAL`` only in the form with two parentheses (SQL
     Reference, "Heterogeneous Create Partition Clauses").
@@ -109,9 +110,8 @@ def upsert(table: str) -> str:
 CONNECT_TIMEOUT_MS = 3_000
 ANSWER_TIMEOUT_MS = 10_000
 
-# Errors that an operator must solve. Source: SAP HANA SQL Reference, SQL Error Codes.
-# HANA reports all of these login errors as code 10 unless detailed_error_on_connect is
-# on.
+# Login errors that an operator must solve. Source: SAP HANA SQL Reference, SQL Error
+# Codes. HANA reports all of them as code 10 unless detailed_error_on_connect is on.
 _LOGIN_REFUSED = {
     10: "wrong user or password, or the account is locked",
     20: "the account is outside its validity period",

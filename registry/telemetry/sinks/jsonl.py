@@ -1,7 +1,7 @@
 """The sink that writes JSON lines into a file, for people and for trials.
 
-It cannot replace entries. So after a failure or a restart some may be in the file
-twice, with the same ``event_id``.
+It cannot replace entries. So after a failure or a restart, some entries may be in the
+file twice, with the same ``event_id``.
 """
 
 import os

@@ -4,7 +4,7 @@ SAP HANA locks an account after a few failed logins (six, by default) for a day,
 three replicas that try again every half minute reach that count within a minute. So a
 replica tries a login once. After a refusal it waits, also across restarts, until the
 user, the password or the address change, or until `registry hana check` has logged in
-from its machine, as after an account was unlocked.
+from the replica's machine, for example after the account was unlocked.
 
 An OAuth token server does not lock accounts for a day, and its refusal may be
 temporary. So an OAuth login is also tried again after a long pause.
@@ -81,22 +81,22 @@ class RefusedLogin:
             self._unsaved = None
 
     def forget(self) -> None:
-        """Let the replica try again. Raises OSError."""
+        """Forget the refusal, so that the login is tried again. Raises OSError."""
         self._path.unlink(missing_ok=True)
 
 
 def _digest(target: Destination, salt: bytes) -> bytes:
-    # The OAuth part is empty for a password, so the files of older versions still
-    # match.
+    # For a password login, ``oauth`` is empty. So the digest is the same as in the
+    # files that older versions wrote.
     oauth = target.token_url + target.identity
     login = "\0".join((target.url, target.username, target.password + oauth)).encode()
     return salt + hashlib.scrypt(login, salt=salt, n=_COST, r=8, p=1)
 
 
 class LoginGuard:
-    """A sink that tries each login once; see ``Sink``.
+    """Wraps a sink, and does not repeat a refused login; see ``Sink``.
 
-    ``current`` returns the target with the login as it is now, or raises SinkError.
+    ``current`` returns the destination with its current login, or raises SinkError.
     """
 
     def __init__(

@@ -26,9 +26,9 @@ from registry.telemetry.sinks.sink import Destination, LoginRefused, Unavailable
 # waits for the token.
 DEADLINE_S = 5.0
 MAX_RESPONSE_BYTES = 64 * 1024
-# A token is renewed after half its lifetime, but after this time at the latest. XSUAA's
-# tokens last 12 hours, so nearly all of that time remains to bridge an outage of the
-# token server.
+# A token is renewed after half its lifetime, or after this time if that is sooner.
+# XSUAA's tokens last 12 hours, so a token still has nearly 12 hours left if the token
+# server goes down.
 MAX_AGE_S = 900.0
 # The pause between failed renewals, while the old token is valid.
 RETRY_S = 30.0
@@ -54,7 +54,7 @@ class AccessTokens:
         self._token = ""
 
     async def current(self) -> str:
-        """Return a token, a new one if it is time. Raises Unavailable."""
+        """Return a token, renewing it first if that is due. Raises Unavailable."""
         now_s = self._now_s()
         if now_s >= self._renew_s:
             self._renew_s = min(now_s + RETRY_S, self._expires_s)
@@ -77,7 +77,8 @@ class AccessTokens:
         except OSError as error:
             reason = str(error)
         except (aiohttp.ClientError, ValueError) as error:
-            reason = type(error).__name__  # Its text may quote the response.
+            # Leave out the error's text, which may quote the response.
+            reason = type(error).__name__
         # Raised outside the handlers, as a chained cause may contain the request.
         raise Unavailable(f"{self._server}: {reason}")
 
@@ -103,7 +104,8 @@ class AccessTokens:
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
-        # XSUAA has a public certificate, even if the OData service has a private one.
+        # Also trust the system's authorities: XSUAA has a public certificate, even if
+        # the OData service has a private one.
         context = client_tls.verifying()
         if self._target.tls_ca_file:
             context.load_verify_locations(self._target.tls_ca_file)
@@ -129,8 +131,8 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # This status does not mean that the login is wrong. A router also sends it
-        # while the token server is down.
+        # Any other status does not mean that the login is wrong. A router also sends
+        # such a status while the token server is down.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"
             f" a tokenurl ({said})",

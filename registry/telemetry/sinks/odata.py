@@ -52,8 +52,8 @@ MAX_ANSWER_BYTES = 8 * 1024 * 1024
 # token, as a truncated token could not be redacted.
 _READ_ERROR_BYTES = 64 * 1024
 _CSRF = "x-csrf-token"
-# OData prefers PATCH, and PUT is optional. But CAP creates an entry only by PUT, unless
-# its setting patch_as_upsert is on.
+# OData prefers PATCH, and makes PUT optional. But PUT comes first here, because CAP
+# creates an entry only by PUT, unless its setting patch_as_upsert is on.
 METHODS = ("PUT", "PATCH")
 
 FIRST_REFUSED = 300
@@ -338,7 +338,10 @@ def judge_action(body: bytes) -> None:
 
 
 def judge_batch(content_type: str, body: bytes, count: int, shown: Shown) -> None:
-    """Raise Rejected if one of ``count`` requests was refused: then none was stored."""
+    """Raise Rejected if any of a batch's ``count`` requests was refused.
+
+    In that case, none of the batch's entries was stored.
+    """
     try:
         replies = odata_batch.decode(content_type, body)
     except ValueError:

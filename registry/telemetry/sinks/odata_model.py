@@ -38,7 +38,7 @@ class Model:
         return tuple(name for name in FIELDS if name not in self.columns)
 
     def row(self, entry: LogEntry) -> dict[str, object]:
-        """Return an entry with the service's columns."""
+        """Return an entry as a row, with only the columns that the service has."""
         row: dict[str, object] = {}
         for name, width in self.columns.items():
             value = getattr(entry, name)

@@ -55,7 +55,7 @@ class Shipper:
         self._sender = threading.Thread(target=self._run, name="log-ship", daemon=True)
 
     def start(self) -> None:
-        """Begin to send, first the lines that the last process left."""
+        """Start sending, beginning with the lines that the last process left behind."""
         backlog = Backlog(Spool(self._directory))
         self._delivery = Delivery(
             backlog,
@@ -69,7 +69,7 @@ class Shipper:
         self._sender.start()
 
     def stop(self, within_s: float) -> None:
-        """Send as many lines as possible in time. The next start sends the rest."""
+        """Send what can be sent within ``within_s``. The next start sends the rest."""
         until_s = time.monotonic() + within_s
         if self._backlog is None:
             self._may_store.set()  # It was never started.

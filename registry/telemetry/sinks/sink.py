@@ -7,7 +7,8 @@
     +- Rejected      not written, and an entry may be the reason
     +- NotSupported  the settings or a missing library prevent any write
 
-Sending an entry again is always harmless: it has an id, and replaces itself.
+Sending an entry again is always harmless: it replaces the stored entry with the same
+id.
 """
 
 from collections.abc import Sequence
@@ -71,11 +72,12 @@ class Destination:
     tls_ca_file: str = ""
     allow_plaintext: bool = False
     token_url: str = ""
-    # The OAuth client's certificates and private key as PEM, instead of a secret.
+    # The OAuth client's certificates and private key, in PEM format. They are used
+    # instead of a client secret.
     identity: str = field(default="", repr=False)
 
     def without_secrets(self, text: str, *secrets: str) -> str:
-        """Return a text of the server without secrets, cut to MAX_REASON_CHARS."""
+        """Redact secrets in a server's message, and cut it to MAX_REASON_CHARS."""
         for secret in (self.password, *secrets):
             if len(secret) >= MIN_SECRET_CHARS:
                 text = text.replace(secret, "<hidden>")
@@ -92,7 +94,7 @@ class Sink(Protocol):
     """
 
     def send(self, entries: Sequence[LogEntry]) -> None:
-        """Write all entries. One that is sent again replaces itself."""
+        """Write all entries. An entry that is sent again replaces its earlier row."""
 
     def check(self) -> str:
         """Test the connection without writing; return what was found, for people."""

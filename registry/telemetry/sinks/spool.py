@@ -43,7 +43,7 @@ class Mark(NamedTuple):
 
 
 class Record(NamedTuple):
-    """An appended record, and its end."""
+    """A record, and the place in the spool at which it ends."""
 
     data: bytes
     end: Mark
@@ -77,13 +77,14 @@ class Spool:
         self._is_dirty = False
         self._sizes = _sizes_in(directory)
         self._sent = self._read_sent()
-        # The highest segment number so far. Numbers up to that of ``_sent`` are never
+        # The highest segment number so far. Numbers up to ``_sent.segment`` are never
         # used again, even if all segments are gone.
         self._last = max(self._sent.segment, *self._sizes, 0)
         # The number of undelivered records that were lost, because there was no room or
         # the disk damaged them.
         self.dropped = 0
-        # Remove delivered segments whose removal a power cut has undone.
+        # Remove segments that were already delivered. They can reappear if a power cut
+        # undoes their removal.
         for segment in [old for old in self._sizes if old < self._sent.segment]:
             self._remove(segment)
 
@@ -226,7 +227,8 @@ class Spool:
                 yield Record(data, Mark(segment, offset))
             if offset == first < size:
                 file.seek(offset)
-                if any(file.read(size - offset)):  # A power cut can leave zeros.
+                # Zeros are not an error, as a power cut can leave them.
+                if any(file.read(size - offset)):
                     raise OSError(f"no whole record at offset {offset}")
 
     def _read_sent(self) -> Mark:

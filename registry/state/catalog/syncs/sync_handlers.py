@@ -82,7 +82,7 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     if record.term and state.rules.empty_syncs and not state.copies.has_undrained(name):
         report = replace(report, ended_empty=True)
         first = min(syncs.copies_of(name), default=None)
-        # A link is excluded, because this cluster's drains do not apply to its copies.
+        # Skip links, because this cluster's drains do not apply to a link's copies.
         if first and not is_remote(name):
             copy = state.leases[first].registration
             drained = key_of(copy), copy.machine or (copy.host,)
@@ -140,7 +140,7 @@ def fits_its_sync(command: Register) -> bool:
 
 
 def obstacle(state: Stores, copy: Register) -> Code | None:
-    """Return the refusal code if another registration keeps this copy out."""
+    """Return the error code if another registration conflicts with this copy."""
     assert copy.copy is not None
     sync, service_id = copy.copy.sync, copy.service_id
     waits = state.copies.must_wait(service_id, copy)

@@ -98,8 +98,9 @@ class SyncRecord(
         ``alive_ms`` is when the ended registration was last known to be alive. The sync
         may have died on the same machine, and its copy would then list a dead instance.
         To rule that out, a sync that runs continuously must have read its source and
-        reported both recently and well after ``alive_ms``. If a wrong clock makes this
-        test fail, the copy is only delayed until the sync's next report.
+        sent a report. That report must be recent, and well after ``alive_ms``. If a
+        wrong clock makes this test fail, the copy is only delayed until the sync's next
+        report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):
@@ -118,7 +119,10 @@ def checksum_of(service_id: str, digest: str) -> int:
 
 
 class CopyIndex:
-    """Finds copies by sync, address and service; rebuilt after a restore (I8)."""
+    """Indexes copies by sync, address and service.
+
+    The index is rebuilt after a restore (invariant I8 in architecture.md).
+    """
 
     def __init__(self) -> None:
         # The ids of the copies, by sync name and by address. The sets are never empty.
@@ -172,13 +176,14 @@ class CopyIndex:
 
 
 class Syncs(CopyIndex, Store):
-    """All syncs, and the index of their copies, except the hidden (waiting) ones."""
+    """All syncs, and an index of their copies that are not hidden (waiting)."""
 
     def __init__(self) -> None:
         super().__init__()
         self.records: dict[str, SyncRecord] = {}
-        # The index of the waiting copies: those that are hidden while a self-registered
-        # instance has their address or id. ``Copies`` has their leases.
+        # The index of the waiting copies. A copy waits, and is hidden, while a
+        # self-registered instance has its address or id. ``Copies`` holds the leases of
+        # waiting copies.
         self.waiting = CopyIndex()
 
     def names(self) -> list[str]:

@@ -43,7 +43,7 @@ class TokenEntry(
     backup: bool = False
     admin: bool = False
     per_second: float | None = None
-    # Schema 15.
+    # Added in schema 15.
     group: tuple[str, ...] = ()
 
     @property
@@ -59,7 +59,7 @@ class TokenEntry(
 
     @property
     def is_for_strangers(self) -> bool:
-        """True if the entry matches every subject or group, or many namespaces."""
+        """True if the entry matches any subject, any group, or many namespaces."""
         namespaces = (each.partition("/")[0] for each in self.service_account)
         is_for_all = any(not each.strip("*") for each in self.subject + self.group)
         return is_for_all or any("*" in namespace for namespace in namespaces)

@@ -9,8 +9,8 @@ HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 # expiry causes no warning.
 MIN_LIFE_MS = 2 * DAY_MS
 MAX_NOTICE_MS = 14 * DAY_MS
-# A token counts as in use if it was used at most this long before the warning period
-# for its expiry begins. That is long enough to cover monthly jobs.
+# A token counts as in use if it was used at most this long before the start of its
+# notice period (see ``expiring``). That is long enough to cover monthly jobs.
 IN_USE_MS = 32 * DAY_MS
 # A token whose last recorded use is this old counts as idle. Uses are recorded with a
 # delay, but that delay is always shorter than this.
@@ -22,11 +22,11 @@ def expiring(
 ) -> Iterator[StoredToken]:
     """Yield the entries of one token name that are in use and near their expiry.
 
-    The notice period is the last third of the token's lifetime, up to
-    ``MAX_NOTICE_MS``. For a rotated secret, it is the last third of the time between
-    the rotation and the expiry. An entry is also yielded for the same length of time
-    after its expiry: its clients are then refused, so their attempts are not recorded
-    as uses.
+    An entry is near its expiry during its notice period, which is the last third of the
+    token's lifetime, up to ``MAX_NOTICE_MS``. For a rotated secret, it is the last
+    third of the time between the rotation and the expiry. An entry is also yielded for
+    the same length of time after its expiry: its clients are then refused, so their
+    attempts are not recorded as uses.
     """
     uses_ms = [used_ms.get(one.entry.id, 0) for one in tokens]
     for place, token in enumerate(tokens):

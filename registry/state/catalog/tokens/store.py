@@ -23,9 +23,9 @@ from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
 # A secret that the cluster has generated has a recognizable prefix. A lagging replica
 # that sees an unknown secret with this prefix knows that it should catch up before
 # refusing the client. Certificates, accounts and imported secrets have no such prefix:
-# they are "unmarked". This flag announces that the cluster may store unmarked entries
-# from now on. A replica must then be up to date before it refuses any client as
-# unknown.
+# they are "unmarked". ``UNMARKED_ANNOUNCED`` announces that the cluster may store
+# unmarked entries from now on. A replica must then be up to date before it refuses any
+# client as unknown.
 UNMARKED_ANNOUNCED = "unmarked_announced"
 # This mark says that every member has applied ``UNMARKED_ANNOUNCED``. Only then may
 # certificates, accounts and imported secrets be stored.
@@ -43,7 +43,7 @@ COUNTED_SINCE_MS = "counted_since_ms"
 LEFT_OUT = "left_out"
 # The tags of two sections of a snapshot.
 HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
-# ``used_ms`` has room for this many times ``limits.tokens`` entries. That covers the
+# ``used_ms`` holds at most ``USES_PER_TOKEN * limits.tokens`` entries. That covers the
 # cluster's tokens, those of the tokens file, and removed ones.
 USES_PER_TOKEN = 3
 
@@ -67,9 +67,10 @@ class StoredTokens(Store):
         self.holders: dict[str, Holder] = {}
         self.by_identity: dict[str, StoredToken] = {}
         self.size_bytes = 0
-        # Tombstones by identity, stored without permissions. ``removed`` has the
-        # removed entries. ``lost_keys`` has the entries that have lost all access to
-        # the key-value store. At the limit, the oldest are dropped.
+        # Tombstones of token entries, by identity, stored without permissions.
+        # ``removed`` has the removed entries. ``lost_keys`` has the entries that have
+        # lost all access to the key-value store. When the limit on tombstones is
+        # reached, the oldest are dropped.
         self.removed: OrderedDict[str, TokenEntry] = OrderedDict()
         self.lost_keys: OrderedDict[str, TokenEntry] = OrderedDict()
         # The time of each token's last use, by ``TokenEntry.id``. It also covers the
