@@ -159,7 +159,7 @@ class AddressDenied(BadRequest):
 
 
 class NotOffered(BadRequest):
-    """A write to a feature of another protocol that the registry lacks."""
+    """The request writes to a feature that another protocol has, but we lack."""
 
     code = "not_offered"
     title = "The registry lacks this feature"
@@ -180,7 +180,10 @@ class MalformedRequest(BadRequest):
 
 
 class ClientGone(BadRequest):
-    """The client disconnected, so only `registry why` and the metrics show this."""
+    """The client disconnected before it got a response.
+
+    So this error shows only in `registry why` and in the metrics.
+    """
 
     code = "client_gone"
     title = "The client disconnected"
@@ -405,7 +408,7 @@ class SyncNameTaken(RegistryError):
 
 
 class SelfRegistered(RegistryError):
-    """The instance that a copy would describe has registered itself."""
+    """The instance has registered itself, so a sync may not create a copy of it."""
 
     status = 409
     code = "self_registered"
@@ -414,7 +417,10 @@ class SelfRegistered(RegistryError):
 
 
 class RemoteInstance(RegistryError):
-    """The instance is a link's copy, even if it takes local calls in a failover."""
+    """The instance is a copy from another datacenter: only its link may change it.
+
+    That is so even while it takes local calls in a failover.
+    """
 
     status = 409
     code = "remote_instance"
@@ -564,7 +570,7 @@ class ChangeRefused(RegistryError):
 
 
 class IndexUnknownHistory(RegistryError):
-    """This cluster never had that index, because it has been rebuilt."""
+    """This cluster never had the requested index, because it has been rebuilt."""
 
     status = 409
     code = "index_unknown_history"
@@ -694,7 +700,7 @@ class NotReplicated(RegistryError):
 
 
 class NoLeader(NotReplicated):
-    """The cluster had no leader within reach until the deadline."""
+    """No leader could be reached before the deadline."""
 
     code = "no_leader"
     title = "No leader can be reached"

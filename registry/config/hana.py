@@ -14,7 +14,7 @@ _SCHEMES = {"odata": ("http", "https"), "jsonl": ("file",)}
 
 
 def transport_of(hana: HanaConfig) -> str:
-    """Return the name of a sink (a key of SINKS); empty if no logs are sent."""
+    """Return the transport for logs (a key of SINKS); empty if no logs are sent."""
     if not hana.odata_url or hana.transport == "off":
         return ""
     if hana.transport != "auto":

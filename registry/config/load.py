@@ -48,8 +48,8 @@ _DATA_DIR = "cluster.data_dir"
 # Version 0.1.0 accepted any text for these settings. An invalid value is therefore only
 # a warning, because a replica must still start after an upgrade.
 _ANY_TEXT = frozenset((_DATA_DIR, "hana.username"))
-# For these settings, version 0.1.0 accepted any URL with a host and one of these
-# schemes, so such a URL must not prevent the start.
+# Version 0.1.0 accepted any URL for these settings if it had a host and one of the
+# listed schemes. So such a URL must not prevent the start.
 _ANY_URL = {
     "cluster.advertise": ("http", "https"),
     "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
@@ -102,8 +102,9 @@ class _Reading:
     ) -> None:
         """Store a value given under a setting's alias, after the main name was read.
 
-        ``rival`` is a source of settings. If it has set the main name, both values must
-        agree. Version 0.3.0 ignored aliases, so an invalid value is only a warning.
+        ``rival`` names a source of settings. If that source has given a value under the
+        main name, the alias must have the same value. Version 0.3.0 ignored aliases, so
+        an invalid value is only a warning.
         """
         tried, name = _Reading(self.home), setting.name
         tried.take(setting, raw, source, place)
@@ -146,9 +147,9 @@ class _Reading:
 def _was_accepted(setting: Setting, text: str) -> bool:
     """Return True if version 0.1.0 accepted this text unchanged.
 
-    Any path counts, because that version did not open every file, and so could start
-    with a wrong path. A text that looks like a key or token is never accepted, because
-    our messages would reveal it.
+    Every path counts as accepted, because that version did not open every file, and so
+    could start with a wrong path. A text that looks like a key or token is never
+    accepted, because our messages would reveal it.
     """
     if setting.name in _ANY_TEXT:
         return True

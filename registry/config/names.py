@@ -6,10 +6,10 @@ to another program.
 
 People derive variable names from the file's keys or from other software, or mistype
 them. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown name that has
-it. The variables that we took over from this product's predecessor have no prefix, and
-an environment holds hundreds of other programs' variables. So without the prefix, we
-warn only of names that begin like one of ours and have a similar ending:
-``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
+it. The variables that we took over from this product's predecessor have no prefix, so
+they are hard to tell from the hundreds of variables of other programs. We therefore
+warn of a name without the prefix only if it begins like one of ours and has a similar
+ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
 """
 
 import difflib
@@ -53,8 +53,8 @@ OTHER_ENV: frozenset[str] = frozenset(
 KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
 _CLIENTS_FILE = "SERVICE_REGISTRY_TOKEN_FILE"
 _REPLICAS_FILE = "SERVICE_REGISTRY_TOKENS_FILE"
-# People append other software's words for a setting to our prefix. This maps each such
-# word to our own setting.
+# People may combine our prefix with another program's word for a setting. This maps
+# each such word to our own setting.
 _OTHER_WORDS = {
     "ADDR": "SERVICE_REGISTRY_BIND",
     "CONFIG": "the option --config",
@@ -74,7 +74,8 @@ _OTHER_WORDS = {
 _SIMILAR_PREFIX = 0.9
 _SIMILAR_END = 0.8
 _MAX_COMPARED_CHARS = 64
-# Container images set HEALTHCHECK_INTERVAL and the like for their own scripts.
+# Variables that begin with this word get no warning. Container images set
+# HEALTHCHECK_INTERVAL and the like for their own scripts.
 _DOCKERS_WORD = "HEALTHCHECK"
 _SEPARATORS = re.compile(r"[^A-Za-z0-9]+")
 
@@ -116,11 +117,12 @@ def is_comment(key: str) -> bool:
 def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield each unknown variable that was meant for us, with the correct name.
 
-    The correct name is empty if it is unclear. If the setting has no variable, it is
-    the setting's key in the file.
+    The correct name is empty if we cannot tell which setting was meant. For a setting
+    that has no variable, the correct name is its key in the file.
     """
-    # If the replica's tokens file is given in the client's variable by mistake, the API
-    # would be open to everyone.
+    # Someone may give the replica's tokens file in the variable for a client's token
+    # file. The replica would then have no tokens, and its API would be open to
+    # everyone.
     is_replicas = environ.get(_CLIENTS_FILE, "").strip(" \"'").endswith(".toml")
     if is_replicas and not environ.get(_REPLICAS_FILE):
         yield _CLIENTS_FILE, _REPLICAS_FILE
@@ -153,7 +155,7 @@ def is_service_link(name: str, environ: Mapping[str, str]) -> bool:
 
 
 def _after_our_prefix(words: list[str]) -> str:
-    """Return the rest of a name that begins with SERVICE_REGISTRY, perhaps mistyped."""
+    """Return what follows the prefix SERVICE_REGISTRY, which may be mistyped."""
     for count in (1, 2):
         prefix = "".join(words[:count]).lower()[:_MAX_COMPARED_CHARS]
         alike = difflib.SequenceMatcher(None, prefix, "serviceregistry", autojunk=False)
@@ -191,9 +193,10 @@ def _key(setting: Setting) -> str:
 
 
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
-    """Map the rest of each name that starts with ``beginning`` to its setting.
+    """Find the variable names that start with ``beginning``.
 
-    The keys are in lower case, without underscores.
+    The result maps the rest of each name to its setting. Its keys are in lower case,
+    without underscores.
     """
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}

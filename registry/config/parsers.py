@@ -60,7 +60,7 @@ def parse_text(value: object) -> str:
 
 
 def parse_path(value: object) -> str:
-    """Parse the path of a file or folder. ``in_home`` replaces its ``~``."""
+    """Parse the path of a file or folder. A ``~`` is left for ``in_home`` to expand."""
     if isinstance(value, str) and _CONTENT.match(value.strip()):
         raise ValueError("must be the name of a file, and not its content")
     text = parse_text(value)
@@ -103,7 +103,7 @@ def parse_flag(value: object) -> bool:
 def one_of(*choices: str, also: Mapping[str, str] | None = None) -> Parser:
     """Build a parser that accepts one of ``choices``.
 
-    ``also`` maps synonyms to them.
+    ``also`` maps each accepted synonym to its choice.
     """
     names = Names(choices, also or {})
 
@@ -287,7 +287,7 @@ def parse_datacenter(value: object) -> str:
 
 
 def parse_zone(value: object) -> str:
-    """Parse a domain of DNS: in lower case, without dots around it."""
+    """Parse a DNS domain. The result is in lower case, without outer dots."""
     text = parse_text(value).removeprefix(".").removesuffix(".")
     if len(text) > MAX_ZONE_CHARS or not _ZONE.fullmatch(text):
         raise ValueError(

@@ -201,7 +201,8 @@ def _address_mistakes(
 def _place(where: Address) -> Address:
     """Return the same value for all spellings of an address."""
     host = canonical_host(where.host).rstrip(".")
-    # Other addresses in 127.0.0.0/8 stay distinct: members may share a port on them.
+    # Other addresses in 127.0.0.0/8 stay distinct, because members on different ones
+    # may use the same port.
     return Address("localhost" if host in ("127.0.0.1", "::1") else host, where.port)
 
 
@@ -264,8 +265,8 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         doubts.append(f"{_named(name, origins)} {text}")
 
     check, timeout = config.health_check, "health_check.timeout_seconds"
-    # Warn only if the user has set the timeout. Otherwise they have merely chosen a
-    # short interval.
+    # Warn only if the user has set the timeout. With the default timeout, the user has
+    # merely chosen a short interval.
     if timeout in origins and check.timeout_seconds > check.interval_seconds:
         doubt(
             timeout,
@@ -284,7 +285,8 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         if is_changed and config.dns.bind_address is None:
             doubt(name, "has no effect without SERVICE_REGISTRY_DNS_BIND")
     password = config.hana.password
-    # Other texts that begin with $, such as $ecret, may be real passwords.
+    # Warn only of $(NAME) and ${NAME}. Other texts that begin with $, such as $ecret,
+    # may be real passwords.
     if password.startswith(("$(", "${")) and placeholder_in(password) == password:
         text = "is the name of a variable, which should have been replaced by the"
         doubt("hana.password", f"{text} password")

@@ -104,7 +104,8 @@ def _only_login(tree: object) -> Login:
 
 
 def _login_in(fields: dict[str, object]) -> Login | None:
-    # SAP's services write clientid, clientId and client_id.
+    # Normalize the field names, as SAP's services spell them in several ways: clientid,
+    # clientId and client_id.
     texts = {
         name.lower().replace("_", ""): value
         for name, value in fields.items()

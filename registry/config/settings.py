@@ -30,7 +30,8 @@ class Address(NamedTuple):
         return f"{host}:{self.port}"
 
 
-# The socket in the data directory for this machine's administrators.
+# The socket through which this machine's administrators reach the replica. It is in the
+# data directory.
 ADMIN_SOCKET = "admin.sock"
 
 # Link-local addresses, and the metadata services of clouds.

@@ -10,9 +10,11 @@ from itertools import pairwise
 from registry.wire.cluster import LastBackup
 from registry.wire.times import time_of
 
-# Backups closer together than this count as one, for example from several machines.
+# Backups that are closer together than this count as one backup. For example, several
+# machines may each save one.
 SAME_BACKUP_MS = 30_000
-# Backups count as scheduled if two consecutive gaps differ by at most this share.
+# Backups count as scheduled if two consecutive gaps between backups differ by at most
+# this fraction.
 EVEN_SHARE = 0.1
 # A backup is overdue after this many usual gaps. That allows for one missed backup, and
 # for the next backup to take a little longer.

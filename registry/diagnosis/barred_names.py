@@ -62,7 +62,8 @@ def stand_in_findings(
     view = catalog.service(name)
     every = (one.registration for one in (view.every() if view else ()))
     bars = (bar for r in every if r.bars and r.datacenter for bar in _relevant_bars(r))
-    # A Eureka instance is also blocked from the lower-case form of its own name.
+    # Report names that differ only in case once: a Eureka instance is also blocked from
+    # the lower-case form of its own name.
     for bar in islice({b.name.lower(): b for b in bars}.values(), MAX_FINDINGS):
         text = _meaning(bar, bar.senior if sees(bar.senior) else _UNNAMED)
         yield Finding(

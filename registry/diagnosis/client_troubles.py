@@ -18,23 +18,26 @@ from registry.wire.findings import Finding
 
 # A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED: Final = "not_offered"
-# The features that a client can use only with permissions for keys, and after the
-# cluster's upgrade is finalized.
+# The features that a client can use only if it has permissions for keys, and only once
+# the cluster's upgrade is finalized.
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has deregistered a live registration that another machine had made.
 ENDED_BY_OTHER: Final = "ended_by_other"
-# A read of keys with a token that this replica does not know, while keys exist.
+# A client read keys with a token that this replica does not know, and the key-value
+# store was not empty.
 KEYS_UNKNOWN_TOKEN: Final = "keys_unknown_token"
-# A write of a key that was refused because no entry of the tokens file has `backup`.
+# A key write was refused, because no entry of the tokens file has the permission
+# `backup`.
 KEYS_NEED_BACKUP: Final = "keys_need_backup"
-# The code of the finding that clients use tokens which this cluster does not know. It
-# is made from the CLUSTER_REPLACED troubles whose subject is TOKEN.
+# The code of the finding "clients use tokens that this cluster does not know". That
+# finding summarizes the CLUSTER_REPLACED troubles whose subject is TOKEN.
 TOKENS_LOST = "tokens_lost"
 # These findings concern clients. They do not mean that the cluster is unhealthy.
 CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP, TOKENS_LOST)
 # A client remembers a previous cluster: see `new_cluster`.
 CLUSTER_REPLACED: Final = "cluster_replaced"
-# The subjects of CLUSTER_REPLACED: what showed that the client knew another cluster.
+# The subjects of a CLUSTER_REPLACED trouble. Each names the evidence that the client
+# knew another cluster.
 HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 TOKEN = "token"
@@ -48,7 +51,7 @@ FORGOTTEN_AFTER_S = {
     ENDED_BY_OTHER: 3_600.0,
     CLUSTER_REPLACED: 1_800.0,
 }
-# A request becomes a finding once it has been seen this many times. Twice is not
+# A bad request becomes a finding once it has been seen this many times. Twice is not
 # enough, as a person may try twice by hand.
 OFTEN = 3
 MAX_NAMED = 5

@@ -1,8 +1,9 @@
 """The last requests that this replica refused, or did not understand in full.
 
-They answer "why won't it register?" and "why does it have no tags?". They are not in
-the Raft log, so each replica keeps its own, and `registry why` asks all of them.
-Clients can write anything into these entries, so each field has a maximum length.
+These entries answer questions such as "why won't my service register?" and "why does it
+have no tags?". They are not in the Raft log, so each replica keeps its own, and
+`registry why` asks all of them. Clients can write anything into these entries, so each
+field has a maximum length.
 """
 
 from collections import deque
@@ -22,7 +23,8 @@ from registry.wire.explanations import IgnoredCheck
 
 KEPT = 1_000
 MAX_TEXT_CHARS = 300
-# Secrets are hidden before a text is cut, as half a secret may not be recognized.
+# Secrets are hidden in this many characters of a text, before the text is cut to
+# MAX_TEXT_CHARS. Cutting first could leave half a secret, which may not be recognized.
 MAX_REDACTED_CHARS = 2_000
 
 

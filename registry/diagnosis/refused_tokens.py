@@ -6,9 +6,9 @@ and the command line asks all replicas. Unknown tokens never get here, so an att
 cannot flood these tables.
 
 The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
-counted only if its signature was verified. There are two cases in which a replica
-recognizes a removed token only if it has accepted that token since it started: the
-token's entry was in the tokens file, or it was the last entry for the token's issuer.
+counted only if its signature was verified. A replica cannot always recognize a removed
+token. If the removed entry was in the tokens file, or was the last entry for its
+issuer, the replica must have accepted the token at some time since the replica started.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -52,7 +52,7 @@ class TokenRefusals:
 
     def __init__(self) -> None:
         self.totals: dict[str, float] = dict.fromkeys(get_args(EndReason), 0)
-        # For each token, when each client address last sent it.
+        # For each token, maps a client address to the last time that it sent the token.
         self._clients = BoundedMap[FormerToken, BoundedMap[str, float]](MAX_TOKENS)
         # Maps a heartbeat's id to the token and wall time of its last refusal.
         self._heartbeats = BoundedMap[str, tuple[FormerToken, int]](MAX_HEARTBEATS)

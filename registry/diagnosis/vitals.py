@@ -26,14 +26,15 @@ class Vitals:
     # The first few instances that only some replicas can reach. Only the leader has
     # this list.
     partly_reachable: tuple[PartlyReachable, ...] = ()
-    # How other replicas can authenticate: ``certificate``, ``key``, or both. On
-    # loopback it may be empty.
+    # How other replicas can authenticate: ``certificate``, ``key``, or both. It may be
+    # empty if the replicas talk over loopback.
     raft_security: tuple[str, ...] = ()
     # How the connection to each connected member is authenticated, by member id.
     secured_by: Mapping[str, str] = field(default_factory=dict)
     # The IP address of each member that is connected, by id.
     ip_addresses: Mapping[str, str] = field(default_factory=dict)
-    # Maps a problem code in ``degraded`` to its exact cause, if it can have several.
+    # For each problem code in ``degraded`` that can have several causes: its actual
+    # cause.
     reasons: Mapping[str, str] = field(default_factory=dict)
     # This setting must be the same at all replicas.
     consul_agent_per_machine: bool = False

@@ -10,7 +10,8 @@ from registry.state.catalog.causes.cause_texts import by_author
 
 HIDDEN_TOKEN = "another client"
 
-# Returns True if a reader may see a service, or every service that a pattern matches.
+# Given a service's name, returns True if the reader may see that service. Given a
+# pattern, returns True if the reader may see every service that matches it.
 Sees = Callable[[str], bool]
 
 

@@ -1,8 +1,9 @@
 """Suggests known names for a mistyped name, using difflib.
 
 A catalog can hold 100,000 names, and difflib takes quadratic time to compare two long
-names. So difflib's linear-time upper bound first selects a few candidates, only the
-beginning of a long name is compared, and the search yields to the event loop.
+names. So we first select a few candidates by an upper bound of their similarity, which
+difflib computes in linear time. We also compare only the beginning of a long name, and
+yield to the event loop during the search.
 """
 
 from collections.abc import Iterable

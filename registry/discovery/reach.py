@@ -60,7 +60,7 @@ _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
 def policy_matters(catalog: Catalog, name: str) -> bool:
-    """True if a service's policy can affect its state."""
+    """True if the policy of a service can affect the state of that service."""
     policy = catalog.policies.in_force(name)
     if policy.routes or not policy.failover:
         return bool(policy.routes)
@@ -148,7 +148,8 @@ def _retired(catalog: Catalog, ours: Callee) -> int:
 def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Callee:
     """Reduce a service to one instance of each kind that routing can distinguish.
 
-    ``origin`` and ``taken`` are the policy and the addresses of the called service.
+    ``service`` may be the failover target of the service that was called. ``origin`` is
+    the policy of the called service, and ``taken`` holds its addresses.
     """
     if (view := service.view) is None:
         return service

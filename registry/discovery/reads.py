@@ -78,7 +78,10 @@ EVERY = InstanceFilter(status=None)
 
 @dataclass(frozen=True, slots=True)
 class Provenance:
-    """How outdated a response may be. It is sent with the response (I10)."""
+    """How outdated a response may be. It is sent with the response.
+
+    See invariant I10 in docs/internals/architecture.md.
+    """
 
     # How far this replica may be behind the leader. None if the lag is negligible.
     age_ms: int | None = None
@@ -137,7 +140,10 @@ class Discovery:
         return Provenance(age_ms=answer_age_ms(view), stale=True)
 
     def is_fresh(self) -> bool:
-        """True if this replica is so current that responses need no age (I10)."""
+        """True if this replica is current, so responses need not state their age.
+
+        See invariant I10 in docs/internals/architecture.md.
+        """
         view = self._consensus.view()
         return view.caught_up and answer_age_ms(view) is None
 
@@ -172,8 +178,8 @@ class Discovery:
     def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
         """List the instances of one service.
 
-        An unknown service is empty, and has the index of the latest removal of a
-        service.
+        For an unknown service, the list is empty, and its index is the index at which
+        any service was last removed.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -181,11 +187,12 @@ class Discovery:
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """Return the instances that a caller must still filter with ``wanted``.
+        """Return the candidates for a list, which the caller must still filter.
 
-        This lets the caller filter a large service in slices. The filters HEALTHY and
-        EVERY are already applied. Healthy but ejected instances are left out, unless no
-        other instance matches. The result does not change later.
+        This lets the caller apply ``wanted`` to a large service in slices. If
+        ``wanted`` is HEALTHY or EVERY, it is already applied. Healthy but ejected
+        instances are left out, unless no other instance matches. The result does not
+        change later.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -299,7 +306,10 @@ class Discovery:
         return self._consensus.view().cluster_id
 
     def counts(self) -> CatalogCounts | None:
-        """Return the counts for `/health`; None until the replica catches up (I10)."""
+        """Return the counts for `/health`; None until the replica has caught up.
+
+        See invariant I10 in docs/internals/architecture.md.
+        """
         if not self._consensus.view().caught_up:
             return None
         instances = self._catalog.instances

@@ -22,8 +22,8 @@ from registry.state.catalog.machine import CatalogMachine, Listener
 from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
-# How many watchers are woken per iteration of the event loop. They do their work in the
-# next iteration, where the pacer cannot limit its duration.
+# How many watchers are woken per iteration of the event loop. They all do their work in
+# the next iteration, and the pacer cannot limit how long that iteration takes.
 MAX_WOKEN = 1_000
 # How long a new watcher may wait while this replica shuts down. It must get its
 # response before the replica exits, but an immediate response would make it poll in a
@@ -32,8 +32,8 @@ LATE_WAIT_S = 1.0
 
 # The log index of a change, and the key of the instance or policy that changed.
 Change = tuple[int, Key]
-# What a watcher follows. A name is one service, and None is all local services. A set
-# is all local services and all services of those datacenters.
+# What a watcher follows. A name means one service, and None means all local services. A
+# set of datacenters means all local services, plus all services of those datacenters.
 Watched = str | frozenset[str] | None
 ANYTHING = frozenset((ALL_DATACENTERS,))
 
@@ -82,7 +82,8 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        # Watchers get the vacated addresses in the event for the policy.
+        # Watchers learn of vacated addresses (see ``Catalog.vacated``) from the
+        # service's policy event, so send that event.
         self.policy_changed(name)
 
     def changed(self, keys: list[Key]) -> None:

@@ -1,1 +1,1 @@
-"""Health checks, and the leases after which registrations, sessions and locks end."""
+"""Health checks, and the expiry of registrations, sessions and locks."""

@@ -39,9 +39,9 @@ class CheckRenewals:
     """Renews the leases of instances that pass their checks.
 
     To save writes, not every passed probe renews the lease. A probe renews it only if
-    the last renewal would be older than a third of the lease by the time of the next
-    probe. So the last renewal in the log is never older than a third of the lease, or
-    one probe interval if that is longer.
+    waiting for the next probe would let the last renewal become older than a third of
+    the lease. So the last renewal in the log is never older than a third of the lease,
+    or one probe interval if that is longer.
 
     A new leader makes its first probe within one interval. That is early enough,
     because the lease of a checked instance is longer than the time needed to declare it
@@ -69,7 +69,7 @@ class CheckRenewals:
             self._put(checked)
 
     def waits(self, checked: RunningCheck) -> None:
-        """Renew the lease of an instance whose probe is delayed by the registry."""
+        """Renew an instance's lease while the registry is late in probing it."""
         now_s, lease_s = self._context.clock.now_s(), checked.plan.lease_s
         if not lease_s or now_s < checked.extend_after_s:
             return
@@ -82,7 +82,8 @@ class CheckRenewals:
     def failed(self, checked: RunningCheck) -> None:
         """After a failed probe, make the renewal that an earlier passed probe skipped.
 
-        No other probe may pass before the lease ends.
+        The renewal cannot wait, as it is possible that no further probe passes before
+        the lease ends.
         """
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
@@ -245,7 +246,10 @@ class StaleStatuses:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def look(self, slot: Slot) -> None:
-        """Queue an unchecked instance's reset, if a check may have set its status."""
+        """Queue a reset of the status, if a check may have set that status.
+
+        The instance has no check now.
+        """
         if _is_by_check(slot):
             self._queue.put(slot.instance_key, slot.instance_key)
 

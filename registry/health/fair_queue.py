@@ -105,7 +105,7 @@ class Places:
         return _like(service, _NEW) if family is None else self._user_of_family(family)
 
     def largest(self) -> Family:
-        """Return the family of similar service names that holds the most places now."""
+        """Return the family of similar service names with the most running probes."""
         names = Counter([one.removeprefix(_LONG) for one in self._services.values()])
         census = Census(names.items())
         return max(census, key=attrgetter("weight"), default=Family("", 0.0))

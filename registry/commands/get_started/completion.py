@@ -125,7 +125,7 @@ def _lines(root: click.Command) -> list[str]:
     words = split_arg_string(line)
     typed = "" if line[-1:].isspace() else words.pop()
     found = ShellComplete(root, {}, "registry", "").get_completions(words[1:], typed)
-    # In --output=js, the shell completes only "js".
+    # If the user has typed --output=js, the shell completes only the part "js".
     option = re.match(r"--[^=]+=", typed)
     before = option[0] if option else ""
     known = len(_shell_prefix(line, typed))

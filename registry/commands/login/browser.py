@@ -88,7 +88,7 @@ def response_to(url: str, *, may_open: bool) -> dict[str, str]:
 def _has_browser() -> bool:
     """True if a graphical browser can open.
 
-    Otherwise Python may start a text browser.
+    Without this check, Python may start a text browser in the terminal.
     """
     has_screen = sys.platform == "darwin" or any(
         map(os.getenv, ("DISPLAY", "WAYLAND_DISPLAY"))

@@ -80,8 +80,8 @@ def changing() -> Iterator[list[Login]]:
         with path.with_suffix(".lock").open("ab") as lock:
             _acquire(lock.fileno())
             logins = read()
-            # Create the new file before yielding. In a read-only folder this fails
-            # before a refresh token is used up.
+            # Create the new file before yielding. If the folder is read-only, we then
+            # fail before the caller has used up a refresh token.
             path.with_suffix(".new").unlink(missing_ok=True)
             with open(path.with_suffix(".new"), "xb", opener=_privately) as new:
                 yield logins
@@ -116,9 +116,9 @@ class LoginInUse:
         # show that reason itself.
         self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
-        # True once one of the login's addresses has led to another cluster. From then
-        # on, no replica gets the login, because the addresses that we learned from that
-        # replica also belong to the other cluster.
+        # True once one of the login's addresses has led to a replica of another
+        # cluster. From then on, no replica gets the login, because any addresses that
+        # we learned from that replica belong to the other cluster, too.
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:

@@ -65,9 +65,9 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # Leave the callers out of the state, as the table below lists them. A pipe also
-    # gets the first line of earlier releases, because scripts parse it. That line may
-    # say "up" for a degraded service.
+    # Print the state without the callers, as the table below lists them. In a pipe,
+    # also print the line with which earlier releases began their output, because
+    # scripts parse it. That line may say "up" for a degraded service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):

@@ -1,7 +1,7 @@
 """Fetches and formats the services that are down, and their callers.
 
-For most commands this is only extra information. They must keep working if the replicas
-are too old to provide it, or if the token lacks the permission.
+For most commands this is only extra information. Those commands must keep working if
+the replicas are too old to provide it, or if the token lacks the permission.
 """
 
 from collections.abc import Sequence
@@ -23,8 +23,8 @@ from registry.wire.outages import (
 )
 from registry.wire.states import MAX_NAMED_CALLERS, Caller, Together
 
-# The timeout of these reads. They give only extra information, so they must not hold up
-# a command for long.
+# The timeout for fetching outages and callers. They are only extra information, so they
+# must not hold up a command for long.
 READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 UNKNOWN = "it is unknown whether a service is down"
@@ -127,7 +127,7 @@ def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str
 
 
 def caller_names(callers: Sequence[Caller], count: int) -> str:
-    """Name some callers; ``count`` includes those that are hidden from the token."""
+    """Name some callers. ``count`` also counts those that the token may not see."""
     if not callers:
         return f"{count} that your token may not discover" if count else "none seen"
     names = ["the token " * (one.named_by == "token") + one.name for one in callers]

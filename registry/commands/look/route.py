@@ -115,7 +115,11 @@ def _row(one: Candidate) -> Sequence[object]:
 def _print(
     columns: Sequence[str], rows: Iterable[Sequence[object]], *, wide: bool
 ) -> None:
-    """Print rows. A terminal gets the address first, and a pipe keeps the old order."""
+    """Print rows.
+
+    In a terminal, the id moves behind the address. In a pipe, the columns keep their
+    order.
+    """
     if not is_terminal():
         print_table(columns, rows)
         return

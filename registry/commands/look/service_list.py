@@ -138,7 +138,7 @@ def list_remote(
 
 
 def _partial_summary(found: _Problems, states: HealthList, *, is_filtered: bool) -> str:
-    """Summarize what was shown to a token that may discover only some services."""
+    """Summarize the output, for a token that may discover only some services."""
     services = f"the {'matching ' * is_filtered}services that your token may discover"
     if states.left_out:
         return f"the lines above are the first problems of {services}"

@@ -90,8 +90,8 @@ class Impact:
     kept: tuple[str, ...] = ()
     # The known callers, by service.
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
-    # Maps each service in ``kept`` that has failed over to the datacenter that now
-    # takes its calls.
+    # For each service in ``kept`` that has failed over: the datacenter that now takes
+    # its calls.
     failed_over: Mapping[str, str] = field(default_factory=dict)
     # Maps a service in ``lost`` to the failover service to which its policy now sends
     # the calls.
@@ -151,7 +151,10 @@ class Impact:
 
 
 def impact_of(urls: list[str], targets: Iterable[Target]) -> Impact:
-    """Check the services of these registrations, which may have ended."""
+    """Find out whether the services of these registrations can still be called.
+
+    The registrations may have ended.
+    """
     lost: list[Target] = []
     seen, failed_over = set(), {}
     for target in targets:
@@ -176,7 +179,7 @@ def impact_of(urls: list[str], targets: Iterable[Target]) -> Impact:
 
 
 def impact_on_host(host: str, answer: HostWritten) -> Impact:
-    """Read the services' state from the response to draining or undraining a host."""
+    """Read the services' state from the response to a host's drain or undrain."""
     names, count = answer.none_healthy, answer.none_healthy_count
     if names is UNSET or count is UNSET:
         text = f"it is unknown if the services on {host} have healthy instances now"

@@ -222,9 +222,9 @@ def _explain_shared(urls: list[str], name: str) -> None:
 def _explain_missing(
     urls: list[str], name: str, known: ServiceCallers, *, listed: int, every: bool
 ) -> None:
-    """Say if the service has no instances, or some that get no calls.
+    """Print a note if the service has no instances, or if some get no calls.
 
-    Such instances are unhealthy, drained, or ejected by their breakers.
+    Instances get no calls if they are unhealthy, drained, or ejected by their breakers.
     """
     path = path_of("services", name, status="all")
     found = [] if every else ask(urls, "GET", path).read(Service).instances

@@ -202,7 +202,7 @@ def contact_lines(state: ServiceHealth) -> Iterator[str]:
 
 
 def count_line(states: HealthList, health: HealthState) -> str:
-    """Count the services in this state, and name the first; empty if none is."""
+    """Count the services in this state, and name the first few; '' if none."""
     count, labels = states.count(health), list(map(_label, states.having(health)))
     names = some_of(labels, count) if labels else ""
     return _joined(services_are(count, health), names) if count else ""
@@ -211,7 +211,8 @@ def count_line(states: HealthList, health: HealthState) -> str:
 def _label(state: ServiceHealth) -> str:
     there = state.failed_over_to
     if not there:
-        # Say that calls fail, as all instances of such a service may look healthy.
+        # If the problem is that calls fail, say so, as all the service's instances may
+        # look healthy.
         calls_fail = bool(state.problems) and state.problems[0].code == "calls_fail"
         cause = " (calls fail or hang)" if calls_fail and is_terminal() else ""
         return state.service_name + cause
@@ -266,7 +267,7 @@ class Description(NamedTuple):
         with_advice: bool = False,
         already_shown: Container[tuple[str, str]] = (),
     ) -> list[str]:
-        """Describe the service, and name some of the others."""
+        """Describe the service, and name some others with the same problems."""
         lines = state_lines(
             self.state, with_advice=with_advice, already_shown=already_shown
         )
@@ -280,8 +281,8 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
     """Choose the services to describe, so that one cause cannot hide the others.
 
     Services with the same cause are merged only if they have the same owner and
-    runbook. If ``limit`` is too low for all descriptions, each cause first gets one.
-    Only then does a cause get further descriptions, for its other owners.
+    runbook. If there are more than ``limit`` descriptions, one for each cause is chosen
+    first. Any remaining places go to the other owners of those causes' services.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())

@@ -1,4 +1,4 @@
-"""`registry watch`: follows a service's instances on screen, as JSON or by a hook."""
+"""`registry watch`: shows a service's instances as they change, or runs a hook."""
 
 import subprocess
 import sys
@@ -85,7 +85,8 @@ def watch(name: str, command: str, url: str, output: str) -> None:
 
     own = own_replica.settings()
     tls = own_replica.tls_context(own, urls)
-    # Let the library read the CA setting itself, as its errors then include advice.
+    # Let the client library read the CA setting itself. Its error messages then include
+    # advice.
     if not own.tls.cert_file:
         tls = None
     try:

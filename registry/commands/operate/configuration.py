@@ -1,4 +1,4 @@
-"""`registry config`: check it, show each value with its source, list all settings."""
+"""`registry config`: checks the settings, shows their sources, and lists them all."""
 
 import os
 from pathlib import Path

@@ -30,8 +30,9 @@ from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdd
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
 POLL_S = 0.5
-# Stop waiting once the joining replica has had another cluster's data for this long.
-# The delay allows for an operator who has just restarted it with an empty directory.
+# Stop waiting once the joining replica has had another cluster's data for this long. We
+# do not stop at once, as an operator may just have restarted the replica with an empty
+# directory.
 OTHER_CLUSTER_GRACE_S = 3.0
 
 
@@ -70,7 +71,7 @@ def list_members(url: str, output: str) -> None:
         raise Unavailable(text, code="not_caught_up")
     for one in known:
         connected = connection_to(one)
-        # The lag of a member without contact is stale.
+        # The lag of a member that is not connected is outdated, so do not show it.
         lag = one.lag if connected is True else None
         rows.append((one.node_id, one.votes, connected, lag, one.raft, one.http))
     print_table(COLUMNS, rows)

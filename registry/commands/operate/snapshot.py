@@ -62,12 +62,12 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path that is refused if it suggests an unset variable or missing volume."""
+    """A path that is refused if a shell variable seems unset, or a volume missing."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> Path:
-        """Refuse an empty text, which would be the current directory."""
+        """Refuse an empty text, which would mean the current directory."""
         if value == "":
             self.fail("it is empty; is a shell variable unset?", param, ctx)
         path = Path(str(super().convert(str(value), param, ctx)))

@@ -53,7 +53,7 @@ def fitted_table(
     *,
     optional: Sequence[str],
 ) -> Table:
-    """Make a table; if it is too wide, leave out optional columns in this order."""
+    """Make a table. While it is too wide, drop the next column of ``optional``."""
     texts = [columns, *map(texts_of, rows)]
     kept = list(range(len(columns)))
     for name in optional:

@@ -46,7 +46,7 @@ def is_terminal() -> bool:
 
 
 def say(*lines: str, err: bool = False, wrap: bool = True, colour: str = "") -> None:
-    """Write lines of text. A line break inside one of them is written as an escape.
+    """Write lines of text. A line break within a line is written as an escape.
 
     In a terminal, long lines are broken between words, unless ``wrap`` is false.
     """
@@ -180,8 +180,8 @@ def address_of(one: _Addressed) -> str:
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    # This truth test also catches msgspec's UNSET. That avoids importing msgspec, which
-    # some commands do not need.
+    # This truth test also catches msgspec's UNSET, so we need not import msgspec. Some
+    # commands do not need it otherwise.
     if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):

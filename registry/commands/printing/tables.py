@@ -7,9 +7,9 @@ In a terminal that is too narrow for a table, each row takes several lines:
     0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11  10.0.0.7:8500  healthy
       eu-1  100     1.4.2    2026-12-23T10:15:02Z
 
-Only sentences, which are in the last column, are broken between words. A value that is
-wider than the terminal has no line break in it either: the terminal wraps it, and
-copies it as one line.
+Only sentences, which are in the last column, are broken between words. Other values get
+no line break, even if they are wider than the terminal. The terminal wraps such a value
+itself, so the user can still copy it as one line.
 
 A compact table has one line for each row instead, and leaves out what does not fit.
 """

@@ -2,8 +2,8 @@
 
 - In a terminal, every such wait is reported.
 - In a pipe or a file, only trouble is reported: no leader, or a replica that does not
-  respond. Cron would send every line as mail, and waiting for a lock or a large
-  snapshot may take long in every run.
+  respond. Other waits, as for a lock or a large snapshot, may be long in every run, and
+  cron would send a mail each time.
 - With ``--output json`` nothing is reported, as stderr is reserved for the JSON error.
 
 A command prints each line once, however many of its requests wait for the same thing.

@@ -23,7 +23,10 @@ MIN_GATHER_S, MAX_GATHER_S = 0.001, 0.01
 
 
 class SharedBarriers:
-    """A reader only joins a barrier that has not begun, so its read is linearizable."""
+    """Lets readers share barriers.
+
+    A reader joins only a barrier that has not begun yet, so its read is linearizable.
+    """
 
     def __init__(self, consensus: Consensus) -> None:
         self._consensus = consensus

@@ -1,9 +1,9 @@
 """Copies of key trees, shared by all readers of a prefix until a key in it changes.
 
-A tree may have 500,000 keys. Only copying its list of pairs is done without yielding to
-the event loop, and takes a few milliseconds. All other work runs on that copy in small
-steps. There is no background task: each reader that waits for a result runs the next
-step itself.
+A tree may have 500,000 keys. The only step that does not yield to the event loop is
+copying its list of pairs, which takes a few milliseconds. All other work runs on that
+copy in small steps. There is no background task: each reader that waits for a result
+runs the next step itself.
 """
 
 import asyncio
@@ -96,9 +96,10 @@ class Trees:
         return max(tree.newest_at, self._keys.store.stamp_of_folder(tree.prefix))
 
     async def read(self, prefix: str) -> tuple[Tree | None, int]:
-        """Return a tree as it was during this call, and its position.
+        """Return a copy of a tree, and the log position of its last change.
 
-        None stands for an empty tree. Raises Overloaded.
+        The copy shows the tree at some moment during this call. It is None if the tree
+        is empty. Raises Overloaded.
         """
         if (tree := self.current(prefix)) is None:
             if KEY_BYTES * self._keys.store.count(prefix) > SMALL_BYTES:
@@ -112,10 +113,10 @@ class Trees:
                 self.grow(tree, 0)
                 async for _ in self._lane.paced(tree.scan()):
                     pass
-        # If the tree changed meanwhile, the store's deletion stamps may be newer than
-        # this copy. Then return the position that the whole store had before the scan:
-        # it is no lower than the copy's true position, and lower than that of the next
-        # change.
+        # If the tree changed meanwhile, the positions at which the store recorded
+        # deletions may be newer than this copy. Then return the position that the whole
+        # store had before the scan. It is at least the copy's true position, and is
+        # lower than the position of the next change.
         return tree, began_at if tree.change.done() else self.position(tree)
 
     @contextmanager

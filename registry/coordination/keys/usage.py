@@ -6,7 +6,7 @@ from registry.wire.cluster import KeyUsage
 
 
 class KeyMeter(KeysListener):
-    """Tracks the sessions that can never end, so that readers need not scan all."""
+    """Tracks the sessions that can never end, to avoid scanning all sessions."""
 
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys

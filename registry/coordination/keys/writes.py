@@ -48,16 +48,17 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session, Terms
 from registry.state.keys.transactions import Report
 
-# Byte limits of the two queues of key writes on a replica: first for the writes that
-# are in flight to the log, then for the writes that wait.
+# A replica has one queue for small key writes, and one for large ones. Each queue has a
+# byte limit for the writes that are in flight to the log, and one for the writes that
+# wait.
 SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
 LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
 # A write uses the queue for small writes if its data, plus ``TOUCHED_KEY_BYTES`` for
 # each key that it touches, is at most this size.
 SMALL_WRITE_BYTES = 16 * KIB
-# The queue charges these extra bytes for each command, and for each key that the
-# command touches through a tree or a session. That limits how long an entry takes to
-# apply.
+# The queue adds COMMAND_BYTES to the size of each command, and TOUCHED_KEY_BYTES for
+# each key that the command touches through a tree or a session. That limits how long a
+# log entry takes to apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # Give up deleting a large tree after this many partial deletions: other clients may
 # refill the tree as fast as it is deleted.
@@ -76,9 +77,11 @@ _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
 
 class KeyWrites(KeysListener):
-    """Each method raises like ``Proposals.propose``, and ``CatalogFull`` at a limit.
+    """Proposes the writes of keys and sessions.
 
-    For the meaning of ``client``, see ``Session.may_be_used_by``.
+    Each method raises the same errors as ``Proposals.propose``, and also
+    ``CatalogFull`` if a limit is reached. For the meaning of ``client``, see
+    ``Session.may_be_used_by``.
     """
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -215,7 +218,7 @@ class KeyWrites(KeysListener):
         self.destroyed += existed
 
     def within_limits(self, code: Code) -> Code:
-        """Return the code, or raise the error that it stands for."""
+        """Raise the error that a code stands for, if any; else return the code."""
         if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
         return code
@@ -241,8 +244,8 @@ class KeyWrites(KeysListener):
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
-                # Any user can fill the store's extra space for locks. So the quota's
-                # reserve is granted in addition to that space.
+                # The store allows extra space for locks, and any user can fill that
+                # space. So add the quota's reserve on top of it.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
@@ -286,15 +289,19 @@ class KeyWrites(KeysListener):
 
 
 class _Queue:
-    """A queue for small or for large writes. If full, it refuses the heaviest user."""
+    """A queue for small or for large writes.
+
+    When it is full, it refuses the writes of the user that takes up most of it.
+    """
 
     def __init__(
         self, context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
     ) -> None:
         self._limit = under_way_bytes + waiting_bytes
         self._held: Holdings[object] = Holdings()
-        # ``_held`` normally refuses writes first. This queue's higher limit is reached
-        # only if it still holds writes whose clients have disconnected.
+        # Normally a write is refused because ``_held`` has reached ``_limit``. The
+        # WriteQueue has a higher limit, and reaches it only if it still holds writes
+        # whose clients have disconnected.
         self._queue = WriteQueue(
             context.clock,
             context.proposals.has_leader,

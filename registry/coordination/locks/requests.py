@@ -46,8 +46,8 @@ from registry.state.locks.limits import MAX_TTL_S, elected_service
 from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
-# If a rollback has taken an instance off the list, the instance waits this long before
-# it becomes its service's leader, so that other candidates can win first.
+# An instance that a rollback has taken off the list waits this long before it takes the
+# lead of its service, so that other candidates can win first.
 HEAD_START_S = 0.5
 
 # Why the last holder lost a lock. In messages, each text follows "the lock" or "the
@@ -73,7 +73,7 @@ class Contender:
 
     @property
     def owner(self) -> str:
-        """The token's name and the id, joined so that each token has its own ids."""
+        """The token's name, joined with the id, so that two tokens' ids never clash."""
         return f"{self.client}/{self.id}"
 
 
@@ -82,7 +82,10 @@ def _never() -> bool:
 
 
 class Locks:
-    """Each method that changes a lock raises like ``Proposals.propose``."""
+    """Takes, renews, releases and breaks locks for clients.
+
+    Each method that changes a lock raises the same errors as ``Proposals.propose``.
+    """
 
     def __init__(self, context: ReplicaContext, barriers: SharedBarriers) -> None:
         self._context = context
@@ -178,7 +181,8 @@ class Locks:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
-            else:  # This replica may not have applied a release yet.
+            # The lock may be free, if this replica has not applied its release yet.
+            else:
                 await self._barriers.barrier(deadline_s)
             is_current = True
         if not self._context.proposals.has_leader():
@@ -214,7 +218,7 @@ class Locks:
         deadline_s: float,
         is_abandoned: Callable[[], bool] = _never,
     ) -> bool:
-        """Return True if the command has had its effect."""
+        """Propose a command, and return True if it took effect."""
         groups = self._queued if isinstance(command, TakeLock) else self._urgent
         answer, place = groups.add(command, is_abandoned, deadline_s)
         try:

@@ -54,8 +54,8 @@ class LockMeter:
 
     def _note(self, held: Session, end: LockEnd | None, when: When) -> None:
         view = self._context.view()
-        # Skip old entries: a single replica is already the leader while it replays its
-        # log at startup.
+        # Skip old entries. In a cluster of one, the replica is already the leader while
+        # it replays its log at startup.
         if view.leader != view.node_id or when.at_ms < self._started_ms:
             return
         fields: dict[str, object] = {

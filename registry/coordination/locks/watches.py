@@ -29,7 +29,10 @@ class LockWatches(KeyWatches):
         self._known_at = locks.store.sessions_changed_at
 
     def changed_at(self, name: str) -> int:
-        """Return a position after which a lock has not changed, ignoring renewals."""
+        """Return a log position since which the lock is unchanged.
+
+        Renewals do not count as changes.
+        """
         if (held := self._locks.store.sessions.get(name)) is not None:
             return held.created_at
         return self._changed_at.get(name, self._known_at)

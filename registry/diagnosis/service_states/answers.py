@@ -146,9 +146,9 @@ def can_dismiss(verdict: ServiceVerdict) -> bool:
 def ends_elections(verdict: ServiceVerdict) -> bool:
     """True if a missing leader is the only problem that a dismissal could end.
 
-    Losing the leader causes two problems: a lost instance and a missing leader. An
-    operator who dismisses the loss must still be paged if no other instance becomes the
-    leader.
+    When a service loses its leader, it has two problems: a lost instance and a missing
+    leader. Dismissing the first must not dismiss the second: the operator must still be
+    paged if no other instance becomes the leader.
     """
     is_listed = bool(verdict.tally.listed or verdict.tally.cut_off)
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)

@@ -74,8 +74,8 @@ STOPPED_AFTER_MS = 60_000
 # A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-# Maps the problems that no instance causes to their kind of cause. For these outages,
-# the problem's text is shown as the cause.
+# The kind of cause for each problem that is not caused by an instance. An outage with
+# such a problem shows the problem's text as its cause.
 _KINDS = {
     ProblemCode.UNROUTED: CauseKind.POLICY,
     ProblemCode.CALLS_FAIL: CauseKind.CALLS,
@@ -162,7 +162,7 @@ class Dependencies:
     async def without_policies(
         self, name: str
     ) -> tuple[list[CallerWithoutPolicies], int]:
-        """Return the first few active callers that ignore policies, and their total."""
+        """Return a few active callers that ignore policies, and how many there are."""
         now_ms, callers = self._now_ms, self._catalog.callers
         found: set[tuple[Protocol, str]] = set()
         named = []
@@ -237,8 +237,8 @@ class Dependencies:
         if (there := datacenter_of(name)) and there in failovers.datacenters():
             return 0  # Only that datacenter knows whether the service exists.
         callers = self._of(name)
-        # The policy's failover serves this name, so only callers that ignore policies
-        # get nothing.
+        # The policy sends this name's calls to a failover service. So count only the
+        # callers that ignore policies, as only they get no instance.
         if self.policy_failover(name):
             callers = [
                 c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
@@ -323,8 +323,8 @@ class Dependencies:
         """True if a caller's lookups have stopped, and a dismissal explains that.
 
         The dismissed outage can be the caller's own, or that of the called service. The
-        catalog keeps the callers of a dismissed service, as the service may come back,
-        and does not store the time of a dismissal. So only the lack of recent lookups
+        catalog keeps the callers of a dismissed service, as the service may come back.
+        It does not store the time of a dismissal. So only the lack of recent lookups
         shows that a caller has stopped.
         """
         (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)

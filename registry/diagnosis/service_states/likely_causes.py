@@ -8,17 +8,18 @@ rules hold:
    optional dependency that has been failing for days.
 2. The explanation has enough bad calls, since each request that fails because of a
    dependency has made at least one bad call. This rule finds the origin even if the
-   services call each other in a cycle. Behind a cache, a few bad calls can fail many
-   requests. So a few calls also count if most of them fail and the called service has
-   no explanation of its own.
+   services call each other in a cycle. But behind a cache, a few bad calls can fail
+   many requests. So a few bad calls are enough if they are most of the calls to that
+   dependency, and no further dependency explains them.
 3. Slow calls explain a symptom only if the symptom's calls take long, too.
-4. Nothing suggests that the calling service itself is at fault. It is probably at fault
-   if the dependency works for its other callers, while none of this service's own
-   dependencies work for it.
+4. Nothing suggests that the calling service itself is at fault. The calling service is
+   probably at fault if none of its dependencies work for it, while the suspected
+   dependency works for other callers.
 
 The cause is the first service in the chain whose symptom is not explained. There is one
-exception. If that service works for other callers, and nearly all errors of its caller
-in the chain come from one version of that caller, then that version is the cause.
+exception. Suppose that A calls B, and B would be the cause. If B works for its other
+callers, and nearly all of A's errors come from one version of A, then that version of A
+is the cause.
 
 A slow service is explained by a dependency that has also become slow, and for which the
 service waits most of the time. The cause is the last service in that chain.
@@ -48,12 +49,13 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, LikelyCause, ProblemCode
 from registry.wire.times import time_of
 
-# How much earlier or later than a symptom the bad calls that explain it may begin (rule
-# 1 above). Connection pools and caches delay the symptom, and a longer timeout delays
-# the report of the explaining calls.
+# Bad calls explain a symptom only if they begin at most EARLIER_MS before it, or
+# LATER_MS after it (rule 1 above). They can begin earlier because connection pools and
+# caches delay the symptom. They can seem to begin later because a call with a longer
+# timeout is reported later.
 EARLIER_MS, LATER_MS = 120_000, 75_000
-# The least share of a symptom's bad calls that all its explanations together must
-# cover, and that each single explanation must cover (rule 2 above).
+# All explanations of a symptom together must cover at least EXPLAINED_SHARE of its bad
+# calls, and each single explanation at least PART_SHARE (rule 2 above).
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
 # If the start times are unknown, an explanation may have at most MAX_TRIES times as
 # many bad calls as its symptom, which allows for retries.
@@ -68,8 +70,9 @@ UNREPORTED_MS = 1_800_000
 VERSION_SHARE = 0.9
 # Limits of one search: symptoms tried, services visited, dependencies per service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
-# The most callers or dependencies that are checked for working calls (rule 4 above),
-# and the most intermediate services that a message names.
+# MAX_COMPARED is the most callers or dependencies that are checked for working calls
+# (rule 4 above). MAX_NAMED is the most services in the middle of a chain that a message
+# names.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
@@ -186,7 +189,8 @@ class LikelyCauses:
             if _fits(one.calls, symptom):
                 found.setdefault(one.service, one)
         if not symptom.since_ms and len(found) > 1:
-            # Without start times, an optional dependency cannot be ruled out.
+            # Without start times, we cannot tell which of these dependencies is the
+            # cause, and which is optional and has long been failing.
             return []
         steps = list(found.values())
         if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
@@ -245,7 +249,7 @@ class LikelyCauses:
         return None
 
     def _is_settled(self, cause: _Step) -> bool:
-        """True once the suspected cause's own outgoing calls have been reported."""
+        """True once the suspected service's own outgoing calls have been reported."""
         is_empty = not self._verdict(cause.service).tally.listed
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
@@ -352,7 +356,8 @@ def _fits(calls: BadCalls, symptom: BadCalls) -> bool:
     """
     if calls.are_slow and not symptom.wait:
         return False
-    # The symptom began before this replica's records, so the calls must have, too.
+    # If the symptom began before this replica started recording, the calls that explain
+    # it must have begun before then, too.
     if not symptom.since_ms:
         return not calls.since_ms and calls.bad <= MAX_TRIES * symptom.bad
     return -EARLIER_MS <= calls.since_ms - symptom.since_ms <= LATER_MS

@@ -10,11 +10,12 @@ from registry.state.catalog.views import Catalog
 from registry.support.wording.enumerations import listed
 from registry.wire.times import time_of
 
-# A change counts if it is at most BEFORE_MS before, or AFTER_MS after, the first
-# failures. A lost instance is noticed only when its lease expires, so a loss may be up
-# to NOTICED_MS later.
+# A change counts if it happened at most BEFORE_MS before the first failures, or at most
+# AFTER_MS after them. The loss of an instance counts up to NOTICED_MS after them,
+# because it is noticed only when the lease expires.
 BEFORE_MS, AFTER_MS, NOTICED_MS = 600_000, 15_000, 120_000
-# A policy set within this time after the first instance is initial setup, not a change.
+# A policy that is set within this time after the first instance registered counts as
+# initial setup, and not as a change.
 SET_UP_MS = 30_000
 # The most instances whose versions are compared, and the most hosts in a message.
 MAX_COMPARED, MAX_NAMED = 1_000, 3
@@ -37,7 +38,7 @@ def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
     lost = [one for one in lines if one.at_ms in late and _is_loss(one)]
     left = [one for one in lines if one.at_ms in times and _is_orderly_end(one)]
     found += _of_instances(lost, f"{name} lost")
-    # If instances remain, this was an ordinary deployment.
+    # If healthy instances remain, stopping the others was an ordinary deployment.
     if not catalog.counts(name)[1]:
         found += _of_instances(left, f"{name} stopped or drained")
     return "; ".join(found)

@@ -35,8 +35,8 @@ from registry.support.names.remote_names import is_remote, link_name, plain_name
 from registry.wire.states import HealthState, ProblemCode
 from registry.wire.traffic import Traffic, VersionTraffic
 
-# The most down services that get series. The same limit applies to services that have
-# just recovered.
+# At most this many services that are down get their own metric series. The same limit
+# applies to services that have just recovered.
 MAX_DOWN = 200
 # The most versions of one service that get series.
 MAX_VERSIONS = 5
@@ -62,10 +62,10 @@ _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOW
 
 
 class ServiceSeries:
-    """Chooses the services that get series, and computes their samples.
+    """Chooses the services that get metric series, and computes their samples.
 
-    At most ``max_others`` services that are not down get series, and at most ``2 *
-    max_others`` versions get series.
+    Of the services that are not down, at most ``max_others`` get series. At most twice
+    that many versions get series.
     """
 
     def __init__(
@@ -76,15 +76,16 @@ class ServiceSeries:
         self._lane = context.pacer.lane("metrics")
         self._versions = versions
         self._max_others = max_others
-        # The services that had series at the last scrape, by their state then.
+        # The services that had metrics at the last scrape, grouped by the state that
+        # they were in.
         self._shown: dict[HealthState, set[str]] = {}
 
     async def samples(self, *, with_details: bool) -> Samples:
         """Evaluate all services, yielding to the event loop in between.
 
-        Without details, return only what alerts need. That omits owners, runbooks,
-        versions, and services without a problem, unless they are slow or have just
-        recovered.
+        Without details, return only what alerts need. That omits owners, runbooks and
+        versions. It also omits the services without a problem, unless they are slow or
+        have just recovered.
         """
         # While a replica replays its log, it would show long-past outages as current
         # (see invariant I10 in docs/internals/architecture.md).
@@ -167,7 +168,7 @@ class ServiceSeries:
     async def _first(
         self, survey: Survey, health: HealthState, limit: int
     ) -> list[ServiceVerdict]:
-        """Choose up to ``limit`` services in this state to get series.
+        """Choose up to ``limit`` services in this state to get their own metrics.
 
         Prefer services with callers, then services that had series at the last scrape,
         then the oldest problems. Two rules take precedence over this order. Degraded

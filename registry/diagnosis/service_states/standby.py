@@ -1,4 +1,4 @@
-"""Checks if a service relies on another datacenter, and if that link is current."""
+"""Checks whether a service relies on another datacenter, whose link may be outdated."""
 
 from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.reach import would_reach
@@ -21,7 +21,7 @@ def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """Return the datacenter that by design is the only one to serve a name, or ''.
+    """Return the other datacenter if by design it alone serves a name; else ''.
 
     Such a service never counts as down in this datacenter, so the link's alert must
     page if the link fails. ``shop@west`` is not such a service while ``shop`` has an
@@ -62,7 +62,7 @@ def is_current(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if a current link would take over if the service had no instance."""
+    """True if an up-to-date link could fail the service over, were it empty."""
     for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)

@@ -34,9 +34,9 @@ _ORDER = {health: place for place, health in enumerate(HealthState)}
 class Survey:
     """The states of all services that a client may discover."""
 
-    # The services that have a problem, or that list none of their instances. The worst
-    # come first, and within one state, services with callers and then the newest
-    # problems.
+    # The services that have a problem, or that list none of their instances. They are
+    # sorted by state, the worst first. Within a state, services with callers come
+    # first, and ties go to the newest problem.
     unwell: list[ServiceVerdict]
     # The number of services in each state. It covers the services that are in
     # ``unwell`` or have an instance.

@@ -8,9 +8,9 @@
 A service that is failed over is degraded instead of down, as long as the failover
 really serves its callers. A service of another datacenter never has a problem here.
 
-The leader expires old losses and relapses through the log. Only the judgement of
-failovers and of reported calls depends on the local clock. So replicas with the same
-catalog and the same reports agree.
+Old losses of instances and old relapses (repeated outages) expire when the leader
+writes that to the log. The local clock is used only to judge failovers and reported
+calls. So replicas with the same catalog and the same reports agree.
 """
 
 from collections import Counter
@@ -46,10 +46,12 @@ from registry.support.names.addresses import host_port
 from registry.support.names.remote_names import is_remote
 from registry.wire.states import HealthState, ProblemCode, Slowness
 
-# Calls count as failing if both this share and this number failed in the last minute.
+# A service's calls count as failing if, in the last minute, at least FAILING_SHARE of
+# them and at least MIN_ERRORS of them failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
-# Calls count as hanging if both this share and this number hung in the last minute.
-# These thresholds are higher than those for errors, as hedged calls can look hung.
+# A service's calls count as hanging if, in the last minute, at least HANGING_SHARE of
+# them and at least MIN_HUNG of them hung. These thresholds are higher than those for
+# errors, as hedged calls can look hung.
 HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
@@ -85,7 +87,8 @@ class Tally(Struct, frozen=True, gc=False):
     unhealthy: int = 0
     cut_off: int = 0
     starting: int = 0
-    # Includes addresses in maintenance, terminating, or ejected by an operator.
+    # Also counts the addresses that are in maintenance, are terminating, or were
+    # ejected by an operator.
     drained: int = 0
     lost: int = 0
 
@@ -147,8 +150,8 @@ _CODES = {
     Reason.FAILING: ProblemCode.UNHEALTHY,
     Reason.MISSED: ProblemCode.MISSED,
 }
-# The cause texts for NO_LEADER. "This instance" is the last leader, whose address the
-# problem carries.
+# The cause texts for NO_LEADER. In them, "this instance" is the service's last leader.
+# The problem has that instance's address.
 _LAST_LEADER = {
     LockEnd.RELEASED: "this instance released it",
     LockEnd.NOT_RENEWED: "this instance did not renew it in time",
@@ -161,7 +164,10 @@ _LAST_LEADER = {
 def verdict_of(
     catalog: Catalog, versions: Versions, name: str, now_ms: int
 ) -> ServiceVerdict:
-    """Evaluate one service. Instances are visited only if some are not listed."""
+    """Evaluate one service.
+
+    Its instances are examined one by one only if some of them are not listed.
+    """
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
         for version, reason in versions.comparisons.worse(name)
@@ -245,9 +251,9 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        # Calls that fail at the failover service may come from that service's other
-        # callers. A local failover service pages for its failing calls itself, but a
-        # remote service never pages.
+        # If this service has no callers, the calls that fail at its failover service
+        # come from that service's own callers. Ignore them if the failover service is
+        # local, as it then pages for them itself. A remote service never pages.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
@@ -269,8 +275,9 @@ class _Judge:
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         gaps = self._reach.gaps
-        # Find the routes without an instance that make the service down: the default
-        # route, and routes to the service's leader, as those calls cannot fail over.
+        # Find the routes that have no instance and so make the service count as down.
+        # Only two kinds count: the default route, and routes to the service's leader,
+        # whose calls cannot fail over.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -298,8 +305,8 @@ class _Judge:
         if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
-        # If the default route has no instance, the service has no callers at this
-        # point. So that gap is not shown as a problem.
+        # If the default route has no instance and the service has callers, we have
+        # returned above. Without callers, that route is not shown as a problem.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
@@ -315,15 +322,16 @@ class _Judge:
             return HealthState.HEALTHY if self._tally.listed else empty, ()
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
-        # The catalog clears the outage of a service that may be empty only at its next
-        # transition, so check that here.
+        # A service that is allowed to be empty may still have a stored outage, because
+        # the catalog clears it only at the service's next transition. Ignore such an
+        # outage.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
-        # A crashing service is not down if another datacenter can take over. It would
-        # otherwise be down between its crashes, but only degraded (failed over) during
-        # them.
+        # A crashing service does not count as down if another datacenter can take over.
+        # Without this rule, it would count as down while it runs between crashes, but
+        # only as degraded (failed over) after each crash.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if self._all_fail() and (self._tally.listed or self._misses_failover()):
@@ -362,7 +370,7 @@ class _Judge:
                 drained += 1
             else:
                 starting += 1
-        # Ejected instances stay listed if there are no others.
+        # In panic mode, ejected instances stay listed, as there are no others.
         unhealthy, cut_off = len(self._unhealthy), len(self._cut_off)
         cut_off *= not self._catalog.is_panic(self._name)
         listed = (
@@ -440,8 +448,9 @@ class _Judge:
     def _has_enough(self) -> bool:
         """True if as many instances are listed as expected.
 
-        Failed instances then do not count as a problem. But a service that expects 0
-        instances still has a problem if it has callers, and all its instances fail.
+        If so, failed instances do not count as a problem. The exception is a service
+        that expects 0 instances: it has a problem if it has callers and all its
+        instances fail.
         """
         if self._expectation is None:
             return False
@@ -478,11 +487,11 @@ class _Judge:
         return not (other and is_current(self._catalog, other, self._now_ms))
 
     def _all_fail(self) -> bool:
-        """True if the policy routes calls that match no condition to no instance."""
+        """True if the calls of the policy's default route reach no instance."""
         return any(self._fails(gap) for gap in self._reach.gaps if not gap.route.match)
 
     def _misses_failover(self) -> bool:
-        """True if a service exists only through its failover, and that is empty.
+        """True if a service relies only on failover, and no target takes its calls.
 
         The catalog records no empty lookups for such a service. An outdated link is not
         reported here, as the link has its own alert.

@@ -125,7 +125,7 @@ def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> st
 
 
 def _is_outage(problem: Problem, verdict: ServiceVerdict) -> bool:
-    """True for the problem that makes a service down, not for its lesser ones."""
+    """True if this is the problem that makes the service count as down."""
     return verdict.health is HealthState.DOWN and problem == verdict.problems[0]
 
 
@@ -160,7 +160,7 @@ def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
 def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:
     """True if leases have expired, and no late heartbeat has revived any of them.
 
-    The program was then restarted, and did not merely lose its connection.
+    In that case the program was restarted, and did not merely lose its connection.
     """
     if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
         return False

@@ -1,7 +1,8 @@
 """Explains why an instance is or is not listed, for `registry why` at one replica.
 
 ``why_match`` finds what a query names. This file collects what the catalog, the refused
-writes and the cluster view know about that, and ``findings`` turns it into text.
+writes and the cluster view know about the match, and ``findings`` turns those facts
+into text.
 """
 
 import heapq
@@ -79,8 +80,8 @@ MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
 MAX_OF_TOKENS = 5
-# To detect a blocking network policy, at most this many instances of a service are
-# searched for an instance that health probes can reach.
+# To find out whether a network policy blocks the probes, we look for an instance that
+# they can reach. This is the most instances of a service that we look at.
 MAX_SEARCHED = 200
 
 _WORDS = re.compile(r"[\w.~-]+")
@@ -93,7 +94,7 @@ class _Summary:
 
     def __init__(self) -> None:
         self.healthy = 0
-        # The first instances with problems, and the first without.
+        # The first few instances with problems, and the first few without problems.
         self.unwell: list[Instance] = []
         self.well: list[Instance] = []
         # Instances that are blocked from a name, or whose own datacenter has rolled
@@ -163,8 +164,8 @@ class Why:
         """Explain a service name, an id, ``host:port``, a host, a machine or a link.
 
         ``sees(name)`` returns True if the client may discover a service. All other
-        services are treated as nonexistent. With ``is_exact``, do not search
-        client-chosen ids.
+        services are treated as nonexistent. With ``is_exact``, the query is not
+        compared with client-chosen ids.
         """
         twins: list[Finding] = []
         if self.catalog.failovers.datacenters() and not self.catalog.counts(query)[0]:
@@ -277,7 +278,7 @@ class Why:
         known.of_links = (*found, *more)
 
     def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
-        """Add each registration's service name, its client's own id, and its sync."""
+        """Add each registration's service name, client-chosen id and sync."""
         ids = (
             *(each.registration.service_id for each in known.instances),
             *chain(*known.sharing.values()),
@@ -313,7 +314,10 @@ class Why:
         known.of_tokens = tuple(islice(self._of_tokens(known, sees), MAX_OF_TOKENS))
 
     def _of_tokens(self, known: Explanation, sees: Sees) -> Iterator[Finding]:
-        """Yield findings for tokens refused since the last accepted heartbeat."""
+        """Yield findings about heartbeats that were refused because of their token.
+
+        Only refusals since an instance's last accepted heartbeat count.
+        """
         catalog = self.catalog
         unwell = (one for one in known.instances if one.status is not Status.HEALTHY)
         lost = (end for end in known.gone if kind_of(end.cause) in LOSSES)
@@ -336,11 +340,11 @@ class Why:
             yield finding(TOKEN_REFUSED, f"{text}: {token}")
 
     def plans(self, registration: Registration) -> list[Plan]:
-        """Return how each check of a registration is probed, with the defaults."""
+        """Return how each check of a registration is probed, with defaults applied."""
         return plans_of(registration, self._settings)
 
     def client_id(self, service_id: str) -> str:
-        """Return the id that a registration's client uses; '' if it is the same."""
+        """Return the client's own id for a registration; '' if it is the service id."""
         registration = self.catalog.last_holder(service_id)
         ids = () if registration is None else self._known_ids(registration)
         return ids[0] if ids else ""
@@ -378,7 +382,11 @@ class Why:
         return heapq.nsmallest(limit, ids), total
 
     def _lost(self, host: str, sees: Sees) -> dict[str, Finding]:
-        """Find a host's services that were lost in the last hour, or are still down."""
+        """Find the services that have lost an instance on this host.
+
+        A service counts if the loss was in the last hour, or if the service is still
+        down.
+        """
         catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
         last: dict[Key, Gone] = {}
         for gone in seen_of(catalog.tombstones.at(host), sees):
@@ -418,7 +426,8 @@ class Why:
     ) -> Iterator[Finding]:  # fmt: skip
         """Yield findings about the syncs that are relevant to the query.
 
-        If nothing matched (``is_missing``), any sync may have failed to register it.
+        If nothing matched (``is_missing``), every sync is relevant, as it may have
+        failed to register the instance that the user is looking for.
         """
         query, links = known.query, map(link_name, known.links)
         names = dict.fromkeys((*links, *(copy.sync for copy in copies)))
@@ -458,8 +467,9 @@ class Why:
         service = callee_in(self.catalog, name)
         calls = (CallKind(attributes=dict(one)) for one in routes_of(service.policy))
         *matched, usual = map(service.destination, calls)
-        # ``idle`` collects the versions that only a 0 % share of a split leads to.
-        # ``called`` collects the versions that a route with match conditions leads to.
+        # ``idle`` collects the versions that have only a 0 % share of a split.
+        # ``called`` collects the versions that get calls through a route with match
+        # conditions.
         idle, called = set[str](), set[str]()
         for one in own:
             if any(at.reason(one, at.split.substitutes) != SUBSET for at in matched):
@@ -530,7 +540,7 @@ class Why:
     def _troubles(
         self, query: str, names: Sequence[str], sees: Sees
     ) -> tuple[ClientTrouble, ...]:
-        """Return the recurring bad requests of a client, or about these services.
+        """Return the recurring bad requests that concern the query or ``names``.
 
         If machine A has ended registrations of machine B, the result also includes the
         cases in which B has ended those of A.
@@ -581,7 +591,7 @@ class Why:
         slots = {
             r.service_id: self.catalog.instances.slot(instance_key(r)) for r in shared
         }
-        # An instance may have ended while the search was yielding.
+        # An instance may have ended while the search yielded to the event loop.
         return {i: slot.ids for i, slot in slots.items() if slot is not None}
 
     def _shared(

@@ -131,7 +131,8 @@ class Explanation(msgspec.Struct):
     unresolved: tuple[tuple[str, str], ...] = ()
     # The id that a registration's client uses, where it differs from ours.
     client_ids: Mapping[ServiceId, str] = {}
-    # The machines that the query names, and unhealthy machines of its instances.
+    # The machines that the query names, and the unhealthy machines on which the
+    # matching instances run.
     machines: tuple[Machine, ...] = ()
     # The (registration, check) pairs for which a response body is stored.
     with_body: frozenset[tuple[ServiceId, str]] = frozenset()
@@ -151,7 +152,8 @@ class Explanation(msgspec.Struct):
     # If the query is a host that still has instances: maps each service that has lost
     # an instance there to a finding about its last loss.
     lost: Mapping[str, Finding] = {}
-    # The healthy instances to which their policy routes no calls.
+    # The healthy instances that get no calls, because no route of the policy leads to
+    # them.
     unrouted: tuple[Instance, ...] = ()
     # Maps a service to those versions in ``instances`` that get no calls on purpose.
     held_back: dict[str, list[str]] = {}
@@ -337,7 +339,10 @@ def _refused(refusals: tuple[Refusal, ...]) -> Finding:
 def _of_instance(
     instance: Instance, known: Explanation, settings: CheckSettings
 ) -> Iterator[Finding]:
-    """Yield a finding about the status, then one for each other check in trouble."""
+    """Yield a finding about an instance's status, then about its other bad checks.
+
+    "Other" excludes the check that caused the status.
+    """
     r, status = instance.registration, instance.status
     address = _where(r, known)
     if r.is_separate or r.service_id in known.client_ids or status is Status.HEALTHY:
@@ -436,7 +441,10 @@ def _advice_on_check(
 def _about_body(
     advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
-    """If a check failed on its HTTP status and no body was kept, explain why."""
+    """If a check failed on its HTTP status, add why its body was not kept.
+
+    The advice is returned unchanged if the body was kept.
+    """
     if check in known.with_body or failure is not ProbeFailure.STATUS:
         return advice
     return f"{advice} {ADVICE['no_body']}"
@@ -515,7 +523,7 @@ def _expected(target: ProbeTarget | None) -> str:
 
 
 def may_be_blocked(instance: Instance) -> bool:
-    """True if an instance fails its check as it would behind a network policy."""
+    """True if the instance's check fails as if a network policy blocked the probes."""
     cause = instance.cause
     return (
         kind_of(cause) is CauseKind.CHECK_FAILED

@@ -1,8 +1,8 @@
 """The findings of `registry why` about links, failovers and other datacenters.
 
-A remote instance is listed in a response only if the query uses its remote name or id,
-or if it is a stand-in. A remote instance that merely has the same address or id (a
-"twin") yields only a finding, because commands act on the listed instances.
+A response includes a remote instance only if the query uses its remote name or id, or
+if it is a stand-in. A remote instance that merely has the same address or id (a "twin")
+yields only a finding, because commands act on the instances that the response includes.
 """
 
 import shlex
@@ -179,7 +179,10 @@ def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:
 async def twins_of(
     catalog: Catalog, query: str, sees: Sees, lane: Lane
 ) -> list[Finding]:
-    """Find the remote instances that have this id, address or host at their source."""
+    """Find the remote instances that the query would match in their own datacenter.
+
+    The query is compared with their ids, addresses and hosts there.
+    """
     ids = (remote_name(query, there) for there in catalog.failovers.datacenters())
     found = [r for r in map(catalog.registration, ids) if r and sees(r.name)]
     host, port = place_of(query) or (canonical_host(query), None)

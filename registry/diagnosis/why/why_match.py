@@ -44,10 +44,11 @@ class Matcher:
         self._known_ids = known_ids
 
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
-        """Return what a query refers to, in the catalog at the end of the search.
+        """Return what a query refers to.
 
-        The search for client-chosen ids, similar names and the instances of a very
-        large host yields to the event loop. So those results may be slightly older.
+        The result reflects the catalog at the end of the search, with three exceptions:
+        client-chosen ids, similar names, and the instances of a very large host. The
+        search for those yields to the event loop, so they may be slightly older.
         """
         match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
@@ -55,8 +56,8 @@ class Matcher:
             return match
         nearest: tuple[str, ...] = ()
         namesakes = [] if is_exact else await self._namesakes(query, sees)
-        # A mistyped name can have a history without any instance, if a policy was set
-        # for it.
+        # If someone has set a policy for a mistyped name, that name has a history,
+        # although it never had an instance.
         is_unknown = match.kind == "nothing" or (
             is_former_service
             and not any(t.host for t in self._catalog.history.of(query))

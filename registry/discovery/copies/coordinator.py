@@ -62,7 +62,7 @@ OTHER_SOURCE_S = 300.0
 # How long a client is blocked from a sync name after an administrator evicted it.
 BARRED_S = 300.0
 # The maximum number and total size of the ``Unrenewed`` leases in one report. Services
-# that do not fit are added to a later report, once the earlier leases have ended.
+# that do not fit go into a later report, when the leases in this one have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
 # If the list of a token's permissions is longer than this, a sync's report stores only
 # a hash of the list.
@@ -102,7 +102,8 @@ def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
     That is the case if the sync's machine has no containers, or is in maintenance.
     """
     record = catalog.syncs.records[name]
-    # A Kubernetes sync also maintains EndpointSlices in its cluster.
+    # A Kubernetes sync always matters, as it also maintains EndpointSlices in its
+    # Kubernetes cluster.
     if record.report.kind == "kubernetes":
         return False
     if is_remote(name):  # A link always matters: without it, no service can fail over.
@@ -111,8 +112,8 @@ def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
         return record.report.ended_empty and all(drained)
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
-    # If a sync cannot read its source and has no copies, no drained copy can show that
-    # the source is down on purpose. So that case is not harmless.
+    # A sync that cannot read its source is harmless only if its drained copies show
+    # that the source is down on purpose. Without any copies, nothing shows that.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
     return is_silent and not catalog.copies.has_undrained(name)
 
@@ -348,7 +349,7 @@ class SyncWriter:
         return record
 
     def _may_be_foreign(self, record: SyncRecord) -> bool:
-        """True if the sync has no copies, and may be meant for another client."""
+        """True if the sync has no copies, but may belong to another client."""
         if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
         if record.term:
@@ -405,7 +406,7 @@ class SyncWriter:
         )
 
     def _owns(self, record: SyncRecord) -> bool:
-        """True if the client owns the sync, or its token can replace the owner's."""
+        """True if the client owns the sync, or has all the owner's permissions."""
         if record.report.client == self._client or self._covers("*"):
             return True
         had = record.report.rights
@@ -415,15 +416,17 @@ class SyncWriter:
         return has_all and not self._lost()
 
     async def report(self, report: SyncReport) -> int:
-        """Renew or take the lease. Return the term, or 0 if another process holds it.
+        """Renew or take the sync's lease.
 
-        Raises SyncNameTaken or TooManySyncs.
+        Returns the lease's term, or 0 if another process holds the lease. Raises
+        SyncNameTaken or TooManySyncs.
         """
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
             report = replace(report, source_error="", source_age_s=0.0)
             report = replace(report, is_partial=False, is_part_empty=False)
-        # The write is refused if this replica had missed a newer report. By then the
-        # replica has applied that report, so try again.
+        # The write is refused if the log has a newer report that this replica had not
+        # applied yet. By the time of the refusal, the replica has applied it, so try
+        # again.
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
@@ -442,8 +445,8 @@ class SyncWriter:
                     await self._catch_up()
                     self.record()
             elif record is not None and record.term and record.report.source_error:
-                # The last report could not read the source, so this report may be the
-                # first to say which source the process reads.
+                # At its last report, the process could not read its source. So this
+                # report may be the first that says which source it reads.
                 self._demand_same_source(record, report)
             stored = self._within_permissions(record, self._to_store(record, report))
             outcome = await self._store(stored, record.position if record else 0)
@@ -511,11 +514,12 @@ class SyncWriter:
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
 
     def _aged(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """Add the age of a link's copies to the report of a process without a source.
+        """Carry the age of a link's copies over into a new report.
 
-        A new process that cannot read its source does not know how old the copies are.
-        Its settings do replace the stored settings, because an operator may need to
-        change them while the source is unreachable.
+        The report comes from a process that cannot read its source. If that process is
+        new, it does not know how old the copies are. The report's settings still
+        replace the stored settings, because an operator may need to change them while
+        the source is unreachable.
         """
         if record is None or record.is_removed:
             return report
@@ -523,8 +527,8 @@ class SyncWriter:
         return replace(report, source_age_s=max(report.source_age_s, carried_s))
 
     def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
-        # A stopping process never takes over. Otherwise a former holder's last report
-        # would overwrite its successor's lease.
+        # A stopping process never takes over the sync. Otherwise, the last report of a
+        # process that used to hold the sync would overwrite the new holder's lease.
         if new.is_stopping:
             return False
         if not record.term:
@@ -540,8 +544,8 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
-        # A link needs no check here: its process makes sure that it does not end the
-        # copies of a former source.
+        # A link needs no check here. If a link's source changes, the link's process
+        # itself takes care not to end the copies from the former source.
         if is_remote(self._name):
             return
         old = record.report
@@ -604,8 +608,9 @@ class SyncWriter:
     async def remove(self, *, is_admin: bool = False, force: bool = False) -> int:
         """Remove the sync, and return the number of copies that ended.
 
-        An administrator can remove the sync of another token while it runs: with
-        ``force``, or if it has no copies. Raises UnknownSync, SyncHeld, NotPermitted.
+        An administrator can remove another token's running sync, but only with
+        ``force``, or if the sync has no copies. Raises UnknownSync, SyncHeld,
+        NotPermitted.
         """
         await self._catch_up()
         record, copies = self.record(), self._catalog.syncs.all_of(self._name)
@@ -646,8 +651,8 @@ class SyncWriter:
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:
                 return ended
-            # Ending the last copy deletes the blocking record, so it may have to be
-            # stored again.
+            # The record that blocks the client is deleted when the sync's last copy
+            # ends. So that record may have to be stored again.
             if record is None or not record.is_removed:
                 expected = record.position if record else 0
                 await self._store(

@@ -8,12 +8,13 @@ replica keeps no state between two pages, because the ``Cursor`` says where to c
 1. A page is ``complete`` if the reader then has everything up to one log index. The
    full list is not a snapshot, so the reader has everything only after it has also
    received the changes made since the list began.
-2. The list restarts if the cursor belongs to another cluster, to other patterns or
-   permissions, or is older than the changes that ``Watch`` remembers.
+2. The list restarts if the cursor comes from another cluster, was made for other
+   service patterns or permissions, or is older than the changes that ``Watch``
+   remembers.
 3. No page shows an older state than an earlier page, whichever replica serves it.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
 5. A page is not complete if it lists a candidate of an election, and that instance
-   changed while the page was built. The page may then show the service's new leader,
+   changed while the page was built. Such a page could show the service's new leader,
    while the reader's copy of the former leader still has the leader tag.
 """
 
@@ -49,8 +50,8 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     index: int
     # True while the full list is still being sent.
     is_listing: bool = False
-    # The last address sent, if the full list or the log entry ``index + 1`` was only
-    # partly sent.
+    # The last address that was sent, if the reader has only part of the full list, or
+    # only part of the changes of the log entry ``index + 1``.
     after: Key | None = None
 
 
@@ -180,7 +181,8 @@ class ExportPages:
     def _cut_off(self, name: str) -> list[Key]:
         """Return the addresses of a service's ejected instances.
 
-        Any change to the service can start or end panic mode, which lists them again.
+        Ejected instances are listed in panic mode, and any change to the service can
+        start or end that mode.
         """
         service = self._catalog.instances.service(name)
         if service is None or not service.cut_off:

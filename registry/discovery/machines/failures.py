@@ -27,11 +27,12 @@ MAX_NAMES = 50
 # The summary blames a host or zone only if it has at least this many failures, and more
 # than half of all failures.
 MIN_FAILURES = 3
-# To be blamed, a host or zone must also have mostly failing instances, or a failure
-# rate of at least this multiple of the rate elsewhere.
+# A host or zone is blamed only if, in addition, most of its instances fail, or its
+# failure rate is at least this multiple of the rate elsewhere.
 MIN_FACTOR = 2
-# ``MIN_FACTOR`` does not apply to a host or zone with more than this share of all
-# instances, since most failures would be there anyway.
+# A host or zone with more than this share of all instances is blamed only if most of
+# its instances fail. ``MIN_FACTOR`` is not enough, since most failures would be there
+# anyway.
 NEARLY_ALL = 0.8
 
 
@@ -95,13 +96,16 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
 
 
 def _is_excused(catalog: Catalog, name: str) -> bool:
-    """True if an operator has dismissed the service's outage, or it may be empty."""
+    """True if the service's outage is dismissed, or it is allowed to be empty."""
     is_dismissed = catalog.state_of(name) is ServiceState.DISMISSED
     return is_dismissed or catalog.may_be_empty(name)
 
 
 def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
-    """True if a registration's end is no failure: it was drained, or is excused."""
+    """True if a registration ended while drained, or its service is excused.
+
+    Such an end does not count as a failure. See ``_is_excused``.
+    """
     name = gone.registration.name
     return _is_excused(catalog, name) or any(
         (line.position, line.service_id)

@@ -1,8 +1,8 @@
 """A leader task that removes the records of machines that have left.
 
-A record with the annotation ``LEFT`` is kept as long as it applies to an instance, so
-that the instance is not listed again. After that the record is removed, and a new
-machine can use the address.
+The record of such a machine has the annotation ``LEFT``. It is kept while it still
+applies to an instance, because removing it would list that instance again. When no such
+instance is left, the record is removed, and a new machine can use the address.
 """
 
 import asyncio

@@ -32,7 +32,7 @@ from registry.support.names.prefix_patterns import matches
 MAX_AT_AN_ADDRESS = 100
 _MAX_LOOKED_AT = 1_000
 # How many instances are processed before yielding to the event loop. A machine has more
-# instances than this only if registrations leak.
+# instances than this only if stale registrations pile up.
 AT_ONCE = 1_000
 # The id suffix of a record that puts a machine into maintenance.
 MAINTENANCE = "/maintenance"
@@ -159,7 +159,7 @@ async def nodes_at(
 async def machines_known_as(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int = 5
 ) -> list[Machine]:
-    """Return the machine named ``word``, and up to ``limit`` with that address.
+    """Return the machine named ``word``, and up to ``limit`` machines at that address.
 
     If no record matches, ``word`` still counts as a machine while instances run on it.
     """

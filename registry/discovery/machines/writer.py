@@ -64,10 +64,11 @@ class MachineWriter:
     def reached(self, word: str) -> list[Registration]:
         """Like ``records``, plus other records of the machines with this address.
 
-        Any token can attach an address to a machine name, but only for its own
-        services. So a record of that machine that covers further services is included
-        only if it has no address of its own, and all of its instances are in those
-        services or run at this address.
+        Any token can attach an address to a machine name, but the address counts only
+        for the services of that token. A record of the machine may cover further
+        services. Such a record is included only if it has no address of its own, and
+        each of its instances either belongs to the token's services or runs at this
+        address.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -91,10 +92,10 @@ class MachineWriter:
         return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
-        """Find the machines with this address, and map each name to some services.
+        """Map each machine with this address to the services for which it counts.
 
-        These are the services for which the address counts: those that both this client
-        and the writer of the address may register.
+        The address counts for the services that both this client and the client that
+        wrote the address may register.
         """
         found: dict[str, set[str]] = {}
         spellings: dict[str, str] = {}
@@ -112,8 +113,8 @@ class MachineWriter:
         """Return the machine's name, then its addresses, from trusted records only.
 
         A record is trusted if its writer may register all of the client's services.
-        Otherwise a token with few permissions could redirect the maintenance to other
-        services.
+        Without this rule, a token with few permissions could redirect the maintenance
+        to other services.
         """
         trusted = [
             r
@@ -129,10 +130,10 @@ class MachineWriter:
     def maintenance_of(self, word: str, mark: str = "") -> list[RegistrationRequest]:
         """Return the maintenance records for the machine with this name or address.
 
-        The first record covers all services of the client. Each other machine name with
-        this address gets a record for the services that the address applies to.
-        ``mark`` becomes part of the record ids, so maintenances with different marks do
-        not replace each other.
+        The first record covers all services of the client. If other machines have
+        ``word`` as their address, each of them gets a record, too. It covers only the
+        services for which that machine has this address. ``mark`` becomes part of the
+        record ids, so maintenances with different marks do not replace each other.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)
@@ -171,9 +172,9 @@ class MachineWriter:
     async def remove(
         self, records: Collection[Registration], *, deadline_s: float
     ) -> int:
-        """Remove records that this writer has found; return how many.
+        """Remove records that this writer has looked up, and return their number.
 
-        The machine's instances stay.
+        The machine's instances stay registered.
         """
 
         async def end(record: Registration) -> None:

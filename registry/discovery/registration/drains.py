@@ -84,8 +84,8 @@ class Drains:
     ) -> int:
         """Drain the instance of a registration; return the log index.
 
-        With ``name``, it must belong to that service. Raises UnknownServiceId if there
-        is no such registration, and there was none lately.
+        If ``name`` is given, the registration must belong to that service. Raises
+        UnknownServiceId unless the registration exists or has ended recently.
         """
         command = self._drain((self._key(service_id, name),), request)
         drained = await self._propose(command, deadline_s, user)
@@ -158,7 +158,7 @@ class Drains:
         return sorted(found)
 
     def others_at(self, service_id: ServiceId) -> int:
-        """Return how many other instances share the address, and thus its drain."""
+        """Count the other instances at this address, which its drain also covers."""
         own = self._catalog.registration(service_id)
         return 0 if own is None else self._catalog.count_at(key_of(own)) - 1
 

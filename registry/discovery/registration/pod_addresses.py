@@ -17,9 +17,10 @@ MAX_LOOKED_AT = 8
 
 
 async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bool:
-    """False if other pods have registered this address and it may be a node's.
+    """True if a pod has this address to itself.
 
-    ``host`` is the IP address from which the pod's request came.
+    The result is False if other pods have registered the address, and it may be the
+    address of a node. ``host`` is the IP address from which the pod's request came.
     """
     keys = list(islice(catalog.instances.addresses.at(host, port), MAX_LOOKED_AT + 1))
     pods = {one.registration.pod for one in map(catalog.shown, keys) if one}

@@ -114,7 +114,8 @@ _DIGITS_AT = [at for at, sign in enumerate(_ID) if sign == ord("0")]
 def service_ids() -> Iterator[str]:
     """Yield new random ids, as UUIDs of version 4, without end.
 
-    Each step is done for hundreds of ids at once, which costs a tenth of ``uuid4``.
+    The ids are generated hundreds at a time, so an id costs a tenth as much as a call
+    of ``uuid4``.
     """
     while True:
         random = bytearray(os.urandom(_IDS_AT_ONCE * _ID_BYTES))
@@ -339,8 +340,8 @@ class Registrar:
     ) -> tuple[ServiceId, int]:
         """Create or replace a registration. Return its id and the log index.
 
-        - ``may_replace``: whether it may end other services' registrations at its
-          address, if addresses are exclusive.
+        - ``may_replace``: whether this registration may end other services'
+          registrations at its address, if addresses are exclusive.
         - ``is_abandoned``: if it returns True just before the proposal, nothing is
           registered, and ClientGone is raised.
         - ``permissions``: the services that the token may register, or None for all.
@@ -384,8 +385,9 @@ class Registrar:
     ) -> int:
         """Propose a registration.
 
-        If a catalog limit refuses it, try again with the reserve above that limit,
-        provided that the user's quota allows this.
+        The catalog keeps a reserve beyond its limits. If the registration is
+        refused because of a limit, and the user's quota allows it, try again using that
+        reserve.
         """
         quotas = self._quotas
         while True:
@@ -495,7 +497,7 @@ class Registrar:
         command = Register(
             *description_of(request),
             # Choose the id before proposing, since applying the log must be
-            # deterministic (I1).
+            # deterministic (invariant I1 in docs/internals/architecture.md).
             service_id=request.service_id or ServiceId(self._new_id()),
             at_ms=self._clock.wall_ms(),
             ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
@@ -510,7 +512,7 @@ class Registrar:
     def _needed_permissions(
         self, permissions: tuple[str, ...], request: RegistrationRequest
     ) -> tuple[str, ...]:
-        """Return only the permissions that the catalog needs for this request."""
+        """Narrow the permissions to those that the catalog needs for this request."""
         name = request.name
         if permissions == (name,):
             return ()
@@ -525,9 +527,10 @@ class Registrar:
     def _usable(self, lenient: Check, host: str) -> Check | None:
         """Return a lenient check in a form that can be stored, or None to drop it.
 
-        It never raises. Until the upgrade that introduces lenient checks is finalized,
-        the cluster behaves like its previous version: under schema 5 it stores an
-        ordinary check instead, and from schema 6 on it stores no check.
+        This method never raises. Lenient checks can be stored only after the upgrade
+        that introduces them is finalized. Until then, the cluster behaves like its
+        previous version: under schema 5 it stores an ordinary check instead, and from
+        schema 6 on it stores no check.
         """
         try:
             self._checks.judge(lenient.kind, host)
@@ -615,7 +618,8 @@ class Registrar:
             and self._is_superseded(service_id, index)
         ):
             # While the heartbeat was delayed, the id was registered again or
-            # deregistered. The heartbeat's status is then outdated (I5).
+            # deregistered. The heartbeat's status is then outdated (invariant I5 in
+            # docs/internals/architecture.md).
             return index
         reported = await self._write_report(service_id, report, deadline_s, name, warn)
         return max(index, reported)
@@ -632,7 +636,7 @@ class Registrar:
         if report.check:
             doubt = self._why_not_reportable(service_id, report.check)
             if not doubt:
-                # The check is unknown only if the id was registered again meanwhile.
+                # UnknownCheck is raised only if the id was registered again meanwhile.
                 with suppress(UnknownCheck):
                     return await self.report_check(
                         service_id, report.finding, deadline_s=deadline_s, name=name
@@ -676,8 +680,8 @@ class Registrar:
         """Return how long a heartbeat with this status report may be delayed."""
         if report.check:
             if self._why_not_reportable(service_id, report.check):
-                # A client may send the wrong check id in every heartbeat, so still
-                # batch it.
+                # A client may send the wrong check id in every heartbeat, so batch such
+                # heartbeats, too.
                 return SHORT_WAIT_S
             return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
         registration = self._catalog.registration(service_id)
@@ -694,7 +698,10 @@ class Registrar:
         return is_repeated(registration, self._catalog.results.of(service_id), finding)
 
     def _is_superseded(self, service_id: ServiceId, index: int) -> bool:
-        """True if the id has ended, or its instance re-registered since ``index``."""
+        """True if the registration has ended or was superseded since ``index``.
+
+        It is superseded if its instance has registered again.
+        """
         catalog = self._catalog
         if (found := catalog.registration(service_id)) is None:
             return True
@@ -755,8 +762,8 @@ class Registrar:
     def _held(
         self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
     ) -> Awaitable[int]:
-        # The report must not overtake commands that are waiting in ``_others``, so it
-        # joins them.
+        # If commands are waiting in ``_others``, the report must not overtake them. So
+        # it is proposed together with them.
         if self._others.is_gathering:
             return self._propose(command, command.service_id, deadline_s)
         group, place = self._renewer.report(
@@ -810,7 +817,7 @@ class Registrar:
             command = self._status_by_checks(slot) or command
         # The catalog rejects the command as stale if the registration has expired
         # meanwhile, or was registered again with its own status. That is not an error
-        # (I5).
+        # (invariant I5 in docs/internals/architecture.md).
         return await self._propose(
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
         )
@@ -824,8 +831,8 @@ class Registrar:
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return a command that sets "unhealthy" if a check is failing, else None.
 
-        This is used when a service reports "healthy". Until then, the status that the
-        service had reported took precedence over the check's result.
+        This is used when a service reports "healthy". Its earlier report took
+        precedence over the check's result, but now that result counts again.
         """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
@@ -843,7 +850,7 @@ class Registrar:
         )
 
     def _must_pass_check(self, slot: Slot) -> bool:
-        """True if a check found the instance unhealthy: only a check can undo that."""
+        """True if the instance failed a check, and must pass it to be healthy."""
         if slot.status is not Status.UNHEALTHY or kind_of(slot.cause) in SAID:
             return False
         return self._catalog.instances.newest_lease(slot).registration.is_probed
@@ -889,9 +896,9 @@ def _no_such_check(sent: str, valid: Sequence[str]) -> str:
 
 
 def _replaces_cause(report: StatusReport, cause: str) -> bool:
-    """True if the service's own "unhealthy" must replace the cause of a check.
+    """True if a service's "unhealthy" report must replace a check's cause.
 
-    Otherwise the next check that passes would make the service healthy although it
-    reported itself unhealthy.
+    If the cause still named the check, the next passing probe would make the instance
+    healthy, although it has reported itself unhealthy.
     """
     return report.status is Status.UNHEALTHY and kind_of(cause) not in SAID

@@ -44,7 +44,7 @@ class ShortIds(Listener):
         self._short_id_of, self.may_be_short = Derivation(lambda _: "", lambda _: False)
         self._is_used = False
         self._ids: dict[str, set[ServiceId]] = {}
-        # The entries of ``_ids``, in the order in which they are checked for being
+        # The entries of ``_ids``, in the order in which we check whether they are
         # outdated.
         self._entries: deque[tuple[str, ServiceId]] = deque()
         self._scan: Iterator[None] | None = None
@@ -87,7 +87,8 @@ class ShortIds(Listener):
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
         else:
             chosen = max(found, key=self._ended_at)
-            # The registration has expired, but a heartbeat would revive it.
+            # An expired registration still holds its id if a heartbeat would revive it.
+            # Several such registrations make the id ambiguous.
             if catalog.holder(chosen.service_id):
                 rivals = [r for r in found if catalog.holder(r.service_id)]
         meanings = {key_of(r) if by_address else r.service_id for r in rivals}

@@ -52,9 +52,10 @@ SERIES = 6
 # A heartbeat that arrives within this time of a response counts as following that
 # response immediately (rule 5).
 FOLLOWS_S = 0.005
-# The cap on an address's count of overlapping heartbeats. The address counts as shared
-# until back-to-back heartbeats have reduced that count to 0. The cap is high enough
-# that this does not happen by chance at a busy shared address.
+# The highest value of an address's count of overlapping heartbeats. An address counts
+# as shared while that count is above 0, and heartbeats that are sent back to back lower
+# the count. The value is high enough that the count of a busy shared address does not
+# reach 0 by chance.
 MAX_OVERLAPS = 8
 # How long we remember that a client sent a row or a series (rule 3), or that its
 # heartbeats overlapped.
@@ -124,7 +125,8 @@ class Sender(msgspec.Struct, gc=False):
     # The timing of this address's heartbeats, set when the heartbeat arrives. While it
     # is None, ``answered`` does nothing.
     at_address: Pace | None = None
-    # How long the heartbeat was delayed, if it was allowed more than SHORT_WAIT_S.
+    # How long the heartbeat was delayed. It is set only if a delay above SHORT_WAIT_S
+    # was allowed.
     waited_s: float = 0.0
     # True if this client sends its heartbeats back to back.
     is_in_row: bool = False

@@ -169,8 +169,8 @@ def _probed_checks(registration: Registration) -> list[Check]:
         return []
     named = (c for c in registration.checks if not c.is_reported and c is not first)
     checks = [first, *named]
-    # Consul's API can add ordinary checks to a lenient one. The lenient check is then
-    # ignored.
+    # Through Consul's API, a registration with a lenient check can get ordinary checks,
+    # too. The lenient check is then ignored.
     return (checks[1:] or checks) if first.is_lenient else checks
 
 
@@ -181,7 +181,8 @@ def _plan(
     kind, path = check.kind, check.path
     if kind == "http" and not path:
         path = registration.health_endpoint or "/"
-    if lacks_secret(check):  # Replicas up to 0.4.0 store such checks.
+    # Replicas up to version 0.4.0 store checks whose secret is missing.
+    if lacks_secret(check):
         kind, path = "tcp", ""
     interval_s, timeout_s = _pace_s(check, settings)
     if check.is_lenient and registration.ttl_seconds:
@@ -198,8 +199,8 @@ def _plan(
         successes=max(1, check.successes or settings.successes),
         expected_status=check.expected_status,
         lease_s=lasts_s,
-        # This is None for a ``health_endpoint``: its check is built on demand, and need
-        # not stay in memory.
+        # This is None if the registration has only a ``health_endpoint``. The check for
+        # such an endpoint is built on demand, and need not stay in memory.
         check=named or registration.check,
         origin=registration.origin,
     )

@@ -23,8 +23,9 @@ LONGEST_SPAN_S = 0.25
 
 # The longest time that an outage can go unnoticed, and so the most time that the clock
 # may have counted by mistake. A leader without a majority steps down after 0.55 s, and
-# followers notice its silence 0.35 s later. A leader with longer timeouts appends an
-# entry instead of stepping down, and the outage shows when that entry does not commit.
+# followers notice its silence 0.35 s later. A leader with longer timeouts would step
+# down too late, so it appends an entry. The outage is then noticed because that entry
+# does not commit.
 MAX_OWED_S = 1.0
 
 
@@ -87,9 +88,10 @@ class LeaseClock:
         self._observed_s = now_s
 
     def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
-        """Skip the time since the last observation if ``takes(seconds)`` is true.
+        """Skip the time since the last observation, if ``takes`` says so.
 
-        Call this before ``observe``.
+        ``takes`` gets that time in seconds, and returns True if it must not count as
+        lease time. Call this method before ``observe``.
         """
         if self._able and (span_s := self._span_s(now_s)) and takes(span_s):
             self._observed_s = self.postponed_s = now_s
@@ -97,7 +99,8 @@ class LeaseClock:
     def read(self, now_s: float) -> float:
         """Return the current lease time.
 
-        Up to LONGEST_SPAN_S of it may later turn out not to count.
+        The result may be too high by up to LONGEST_SPAN_S, because the most recent time
+        may later turn out not to count.
         """
         if not self._able:
             return self._value_s

@@ -21,8 +21,9 @@ from registry.limits.overload import Overload
 from registry.ports import Clock, ClusterView
 
 EACH_S = 0.05
-# The leader counts as silent after this time. Its appends or keep-alives arrive every
-# 50 ms. The value is three times USUAL_SILENCE_S, plus a margin.
+# The leader counts as silent if no message has come from it for this long. Its appends
+# or keep-alives arrive every 50 ms. The value is three times USUAL_SILENCE_S, plus a
+# margin.
 HEARD_S = 0.35
 USUAL_SILENCE_S = 0.1
 COMMITS_S = 0.25
@@ -68,8 +69,8 @@ class LeaseClockFeed:
     def observe(self) -> None:
         now_s, view = self._clock.now_s(), self._view()
         self._lease_clock.postpone(now_s, partial(self.postponement.takes, view, now_s))
-        # Progress is measured by the applied index. The commit index may count this
-        # replica's copy before it is on disk.
+        # Progress is measured by the applied index. The commit index would not do: it
+        # can advance before this replica's copy of an entry is on disk.
         if view.applied_index != self._applied_index:
             self._applied_index = view.applied_index
             self._note_commit(now_s)
@@ -98,7 +99,7 @@ class LeaseClockFeed:
         self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
 
     def _note_commit(self, now_s: float) -> None:
-        """Update ``LeaseClock.write_s``, given that a write waits for two commits."""
+        """Update ``LeaseClock.write_s``. A write takes as long as two commits."""
         slow, took_s = self._slow, now_s - self._moved_s
         if COMMITS_S <= took_s <= SLOWEST_COMMIT_S:
             slow.append((now_s, took_s))
@@ -108,7 +109,10 @@ class LeaseClockFeed:
 
 
 def _silent_s(view: ClusterView) -> float:
-    """Return how long the leader, or on the leader a majority, has been silent."""
+    """Return how long this replica has not heard from the leader.
+
+    On the leader, return how long it has not heard from a majority.
+    """
     if view.role != "leader":
         # Without a leader, this is the time since the last leader fell silent.
         return float("inf") if view.contact_age_s is None else view.contact_age_s

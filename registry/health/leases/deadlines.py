@@ -9,8 +9,7 @@ and each lease is examined about once per TTL.
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
 
-# The heap is compacted once its outdated entries outnumber its live entries by this
-# many.
+# The heap is compacted when it has this many more outdated entries than live ones.
 SPARE_ENTRIES = 1_000
 
 

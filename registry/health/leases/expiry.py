@@ -105,8 +105,8 @@ class MassExpiry:
         self._observer = observer
         self._now_s = now_s
         self._lane = lane
-        # While expiry is held back: the number of leases that are about to end, without
-        # those of draining instances and of services that may be empty.
+        # The number of leases that are about to end while expiry is held back. It
+        # leaves out draining instances, and services that are allowed to be empty.
         self.silent = 0
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
@@ -243,9 +243,9 @@ class LeaseExpiry(Listener):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
             if age_s + self._lease_clock.max_owed_s >= steady_s:
-                # This replica restarted or its lease clock stopped since the renewal,
-                # so the leader may have counted more time. Rely on the wall clock,
-                # unless it is clearly wrong.
+                # Since the renewal, this replica has restarted or its lease clock has
+                # stopped. So the leader may have counted more time than this replica.
+                # Rely on the wall clock, unless it is clearly wrong.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
                 if is_wrong or countdown.position != lease.renewed_at:
                     return 0.0
@@ -396,7 +396,8 @@ class LeaseExpiry(Listener):
         deregistered = sum(service_id in were_expired for service_id in ended)
         self._observer.observe_evictions("lease_expired", len(ended) - deregistered)
         self._observer.observe_evictions("deregister_after", deregistered)
-        # A lease that was renewed, or expired but kept, has a new deadline.
+        # A lease has a new deadline if it was renewed meanwhile, or if it has expired
+        # but its registration is kept.
         for item in items:
             self._enter_lease(item.service_id)
 
@@ -404,7 +405,7 @@ class LeaseExpiry(Listener):
         self._leases.enter(service_id, self._now_s())
 
     def _was_over(self, item: Expiry | CheckExpiry) -> bool:
-        """True if the item had expired before, so that this command removes it."""
+        """True if the lease or check has expired before, and is due for removal."""
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
@@ -417,7 +418,8 @@ class LeaseExpiry(Listener):
         drain = self._catalog.drains.get(key)
         ends_s = None if drain is None else self._drain_ends_s(drain)
         if drain is None or ends_s is None or ends_s > self._now_s():
-            self._enter_drain(key)  # The drain has ended, or was replaced.
+            # The drain has ended or was replaced in the meantime.
+            self._enter_drain(key)
             return
         at_ms = self._clock.wall_ms()
         command = Undrain(

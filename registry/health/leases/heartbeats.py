@@ -87,8 +87,8 @@ class _Gathering:
         self.reports: list[bytes] = []
         self.report_bytes = 0
         self.reported: Shared[Reported] | None = None
-        # For the renewals with a long delay: ``held`` has their senders and arrival
-        # times, and ``held_keys`` their instances.
+        # ``held`` has the sender and arrival time of each renewal that waits with a
+        # long delay. ``held_keys`` has the instances of those renewals.
         self.held: list[tuple[Sender, float]] = []
         self.held_keys: set[InstanceKey] = set()
         self.due_s = inf
@@ -175,7 +175,7 @@ class HeartbeatBatcher(Listener):
         """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
 
         All heartbeats that are sent together get the same future, which cannot be
-        cancelled. The future is done no later than shortly after the last of their
+        cancelled. At the latest, the future is done shortly after the last of their
         deadlines. It may fail with a subclass of NotReplicated, or with OutcomeUnknown.
         """
         if self._waiting >= MAX_WAITING:
@@ -245,8 +245,8 @@ class HeartbeatBatcher(Listener):
         self.flush()
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        # Another replica's write has changed an instance with a delayed renewal. That
-        # renewal may now change the instance's status, so send it at once.
+        # If another replica's write has changed an instance whose renewal we are
+        # delaying, send the renewal at once. It may now change the instance's status.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)
@@ -299,8 +299,9 @@ class HeartbeatBatcher(Listener):
         """Propose the current batch in the next iteration of the event loop.
 
         Returns True while long-delayed renewals are still waiting for that iteration.
-        The caller must not propose any other command before them. Otherwise an old
-        passing report could undo a later failure, or apply to a new registration.
+        The caller must not propose any other command until those renewals are proposed.
+        Otherwise an old passing report could undo a later failure, or apply to a new
+        registration.
         """
         if self._timer is not None:
             self._timer.cancel()

@@ -19,7 +19,8 @@ from registry.commands.get_started.dev.credentials import Credentials
 
 LOGIN = f'accept its certificate; to log in, paste: cat "${FILE_SETTING}"'
 CLIENT_SETTINGS = (URL_SETTING, CA_SETTING, FILE_SETTING, TOKEN_SETTING)
-# Splits a command into pieces. A backslash and a line break may go between any two.
+# Splits a command into pieces. The command may be wrapped between any two pieces, with
+# a backslash and a line break.
 _PIECE = re.compile(
     r"""(?:--?[a-z][\w-]*[ ])?          # An option stays with its value:
     (?: '[^']*' | "\$\(.*\)" | "[^"]*"  # a quoted text,
@@ -34,8 +35,7 @@ class ClientSetup:
     """The environment variables of a client. They never contain the token itself."""
 
     settings: Mapping[str, str]
-    # Variables that the user has set, and that would misdirect a client. They get
-    # unset.
+    # The user's variables that would misdirect a client, and must be unset.
     unwanted: tuple[str, ...] = ()
 
     @classmethod

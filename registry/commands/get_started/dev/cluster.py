@@ -52,10 +52,10 @@ LOG_TAIL_BYTES = 64 * 1024
 class DevDirectory:
     """The data folder, with a subfolder ``ID/`` and a log ``ID.log`` for each replica.
 
-    Because `--fresh` deletes data, a folder must be empty or have our marker file, and
-    only files that we create are removed. A lock keeps a second `registry dev` from
-    using the same data. The demo deletes its catalog, so it has a marker of its own,
-    and refuses the folder of a plain `registry dev`.
+    `--fresh` deletes data. So we accept only a folder that is empty or has our marker
+    file, and we remove only the files that we create. A lock keeps a second `registry
+    dev` from using the same data. The demo deletes its catalog, so it has a marker of
+    its own, and refuses the folder of a plain `registry dev`.
     """
 
     def __init__(

@@ -172,7 +172,10 @@ def _run_in(
 def run(
     cluster: DevCluster, directory: DevDirectory, secure: ClientSetup | None = None
 ) -> bool:
-    """Start and show the cluster. True if all replicas exited, False on a signal."""
+    """Start and show the cluster.
+
+    Returns True if all replicas have exited, and False if a signal stopped the run.
+    """
     return _run(cluster, lambda stop: show(_views(cluster, directory, secure, stop)))
 
 

@@ -15,9 +15,9 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.get_started.manual.moved import MOVED
 
 CONTENTS = "docs/index.md"
-# A page whose sections only link to where their content has moved. It is a real file
-# because the alert rules of older releases cite it, and people open those links in a
-# browser.
+# A page that holds only links to the pages to which its sections have moved. It must
+# exist as a file, because the alert rules of older releases link to it, and people open
+# those links in a browser.
 REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
 # The page with the upgrade steps of the versions that the changelog no longer lists.

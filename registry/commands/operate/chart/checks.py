@@ -18,9 +18,9 @@ REFUSE_AFTER_S = 40.0
 # admit a new pod, such as this job's.
 SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
-# Prefixes of configuration errors about files, which this job ignores. The job does not
-# have the replicas' files. Helm's values do not even name all these files, as a webhook
-# such as Vault's may add some.
+# This job ignores the configuration errors that begin with one of these texts. They are
+# about files, and the job does not have the replicas' files. Helm's values do not even
+# name all these files, as a webhook such as Vault's may add some.
 FILE_ERRORS = ("hana.password_file (",)
 # The errors to ignore if the replicas get settings from secrets or volumes that this
 # job lacks.

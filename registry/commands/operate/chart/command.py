@@ -66,8 +66,8 @@ LABEL = "service-registry/secret-of"
     is_flag=True,
     help="Instead, finish an upgrade: leave the clients to the read replicas.",
 )
-# These flags do nothing in this version. The chart passes them so that an older image,
-# which rejects them, stops an upgrade that it could not carry out safely.
+# These flags do nothing in this version. An older image rejects them, and so fails. The
+# chart passes them to stop an upgrade that such an image could not carry out safely.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
 @click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(
@@ -133,7 +133,10 @@ def chart_setup(
 
 
 def _change() -> Change | None:
-    """Read the planned change from the environment. None with an older chart."""
+    """Read the planned change from the environment.
+
+    Returns None with an older chart, which does not pass the change.
+    """
     if VARIABLE not in os.environ:
         return None
     try:

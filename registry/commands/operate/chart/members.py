@@ -2,9 +2,9 @@
 
 Helm and Argo CD run post-upgrade hooks only when all pods are ready, and a pod becomes
 ready only as a member. So new members are added before their pods exist. They do not
-count toward the majority until they have caught up. Members are also removed before the
-change, because the StatefulSet deletes their pods at once, and restarts another pod at
-the same time.
+count toward the majority until they have caught up. Leaving members are also removed
+before the StatefulSet changes, because it deletes their pods at once, and restarts
+another pod at the same time.
 
 The `registry member` commands run inside a replica's pod, because a cluster without
 tokens accepts a change of its members only from there.
@@ -44,9 +44,10 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
         return
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
-    # A removed replica refuses writes while the Service still routes clients to it. So
-    # delete its pod before removing the member, unless the majority may need its vote.
-    # The StatefulSet creates that pod again, but the new pod will not become ready.
+    # A removed replica refuses writes, but the Service would still route clients to it.
+    # So delete its pod before removing the member, unless its vote may be needed for a
+    # majority. The StatefulSet creates that pod again, but the new pod will not become
+    # ready.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])

@@ -46,9 +46,9 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 def let_members_serve(change: Change, own: Pod) -> None:
     """Give the members the label SERVES, so that they serve clients.
 
-    This is skipped if read replicas serve both now and after the change. If the change
-    removes the read replicas, the label prepares for a `helm rollback`, which would
-    restore the Services' selector without running a job.
+    This is skipped if read replicas serve both now and after the change. The label is
+    also needed if the change removes the read replicas: a `helm rollback` would make
+    the Services select that label again, and would run no job that could add it.
     """
     if not (change.read_replicas and _available(change, own)):
         _label(change, own, "true")

@@ -26,7 +26,7 @@ def systemd() -> None:
 
 @contextmanager
 def _host() -> Iterator[Host]:
-    """Yield the machine, and turn errors of its system into messages."""
+    """Yield the machine, and turn operating system errors into messages."""
     try:
         yield click.get_current_context().find_object(Host) or Host.local()
     except OSError as error:

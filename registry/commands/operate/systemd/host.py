@@ -86,8 +86,8 @@ class Host:
     root: Path
     is_root_user: bool
     program: Path
-    # Sample files that the program loads, to check that the unit can read them: the
-    # interpreter, its standard library, and packages.
+    # A few of the files that the program loads: the interpreter, a file of its standard
+    # library, and files of packages. We check that the unit can read them.
     loaded_files: Sequence[Path]
     runner: Callable[[Call], tuple[int, str]]
     sleep: Callable[[float], None]

@@ -35,8 +35,8 @@ def install(
     host.require_systemd(SERVICE, TIMER)
     # The service runs as root, but without the capability to read every file.
     host.require_usable_program(Account(os.geteuid(), os.getegid()))
-    # Do not install the CA as ca.pem: a replica on this machine trusts that file for
-    # its peers.
+    # Do not install the CA as ca.pem: a replica on this machine uses that file to
+    # verify its peers.
     given = (
         (FILE_SETTING, token_file, "backup.token"),
         (CA_SETTING, ca_file, "backup-ca.pem"),

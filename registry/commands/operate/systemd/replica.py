@@ -1,4 +1,4 @@
-"""Installs a replica: first all checks, then the files, then the start."""
+"""Installs a replica: runs all checks, writes the files, and then starts it."""
 
 import re
 from collections.abc import Mapping
@@ -39,8 +39,8 @@ START_S = 60
 # later.
 STEADY_S = 6
 POLLS_PER_S = 2
-# Each row has the setting, the file's name in the --credentials folder, the name under
-# which it is installed, and its mode.
+# Each row describes one credential file: its setting, its name in the --credentials
+# folder, the name under which it is installed, and its mode.
 CREDENTIALS = (
     ("SERVICE_REGISTRY_TOKENS_FILE", "tokens.toml", "tokens.toml", 0o600),
     ("SERVICE_REGISTRY_RAFT_TLS_CA_FILE", "ca.pem", "ca.pem", 0o644),
@@ -236,7 +236,8 @@ def _steady_status(host: Host) -> str:
         good_polls = good_polls + 1 if state.is_active and state.status else 0
         if good_polls > STEADY_S * POLLS_PER_S:
             return state.status
-        # Allow one restart, as the first process to exit may have had the old settings.
+        # Allow one restart: the process that exits first may be one that still had the
+        # old settings.
         if state.restarts >= before + 2:
             problem = "the replica is installed, but fails; systemd keeps trying"
             raise host.failure_of(UNIT, problem)

@@ -47,7 +47,8 @@ def _expires[F: Callable[..., object]](default: str) -> Callable[[F], F]:
 class _Period(Seconds):
     """A duration that needs a unit.
 
-    A user who writes 90 means days, and 90 seconds would lock their clients out.
+    A user who writes 90 probably means 90 days. Reading that as 90 seconds would lock
+    their clients out.
     """
 
     def convert(self, value: Any, *where: Any, **named: Any) -> Any:

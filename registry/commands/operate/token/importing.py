@@ -74,7 +74,10 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
 
 
 def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
-    """Split the entries into requests, keeping those of one name together, in order."""
+    """Split the entries into requests.
+
+    Entries with one name stay together, in order.
+    """
     by_name: dict[str, list[TokenEntry]] = {}
     for entry in entries:
         by_name.setdefault(entry.name, []).append(entry)

@@ -98,9 +98,9 @@ def _snapshot_readers(tokens: Tokens) -> str:
 
 
 def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
-    """Add an entry to the file, and return what it held before.
+    """Add an entry to the file, and return the tokens that the file had before.
 
-    Raises ValueError if its present content is wrong.
+    Raises ValueError if the file's present content is invalid.
     """
     if tokens_file.is_dir():
         file, is_new = (
@@ -140,7 +140,8 @@ def list_tokens(tokens_file: Path) -> None:
         kind = "group " if entry.kind == "group" else ""
         known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
-    # Scripts parse the columns above, so add further ones only if the file uses them.
+    # Scripts parse the columns above. So add a column for another permission only if
+    # the file uses that permission.
     further = [*PER_KEY] if _is_given(found, Permission.READ_KEYS) else []
     further += [
         permission

@@ -115,7 +115,7 @@ def require_a_permission() -> None:
 def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Permission, Sequence[str]]:
     """Return the patterns that the options give for each permission."""
     names = {permission: items(",".join(given[permission])) for permission in PER_NAME}
-    # Do not split keys at commas, as a key may contain a comma, as in Spring's
+    # Do not split the key patterns at commas. A key may contain a comma, like Spring's
     # config/shop,prod/.
     return {**names, **{permission: given[permission] for permission in PER_KEY}}
 

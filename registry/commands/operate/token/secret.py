@@ -35,9 +35,10 @@ def print_secret(text: str, remedy: str) -> None:
 def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
     """Add a hint to each failure that says whether the new secret was printed.
 
-    The user may have redirected stdout to the token's file, which empties that file. We
-    never print a secret that the cluster has not confirmed: a running client keeps its
-    old token while the file is empty, but it would switch to an invalid new token.
+    The user may have redirected stdout to the token's file, which empties that file.
+    Even so, we never print a secret that the cluster has not confirmed. An empty file
+    is the smaller harm: a running client keeps its old token while the file is empty,
+    but would switch to an invalid token that it finds there.
     """
 
     @wraps(command)

@@ -43,8 +43,8 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
     words = [f"id={one.id}"] if with_id else []
     for field in (*_KNOWN_BY, *CLEARED):
         value, label = getattr(one, field), field.replace("_", "-")
-        # Show `report` even if it is empty, because that differs from a missing
-        # `report`, which defaults to `discover`.
+        # Show the permission `report` even if its list is empty. That is not the same
+        # as omitting it: an omitted `report` has the same value as `discover`.
         if isinstance(value, tuple) and (value or field == "report"):
             words.append(f"{label}={', '.join(map(as_word, value)) or '(none)'}")
         elif value:

@@ -5,7 +5,8 @@ the time after their start, all replicas show the same charts: calls and chart m
 the log's timestamps, and all replicas sample the instances at the same wall-clock
 times.
 
-When the memory budget evicts a service, its minutes until then are unknown.
+When a service is evicted to save memory, its charts have no data for the time before
+the eviction.
 """
 
 import asyncio
@@ -52,8 +53,8 @@ MIN_WINDOW_MS = 10_000
 
 
 class _Version(Struct, gc=False):
-    # A (minute, number of listed instances) pair for each change of that number, oldest
-    # first.
+    # The history of the number of listed instances, oldest first. Each change adds a
+    # (minute, number) pair.
     listed: tuple[tuple[int, int], ...] = ()
     calls: Minutes | None = None
     # When the version's first instance registered, or 0 if it never had one.
@@ -136,7 +137,8 @@ class LastHour(Listener):
         while True:
             now_ms = self._clock.wall_ms()
             at_ms = now_ms - now_ms % LOOK_EACH_MS + LOOK_EACH_MS
-            while now_ms < at_ms <= now_ms + LOOK_EACH_MS:  # The clock may be set back.
+            # The upper bound ends the wait if the wall clock is set back.
+            while now_ms < at_ms <= now_ms + LOOK_EACH_MS:
                 await self._add_waiting()
                 await wait_for_event(
                     self._arrived, (at_ms - self._clock.wall_ms()) / 1000
@@ -182,7 +184,7 @@ class LastHour(Listener):
                     calls.add(counts, begin_ms, at_ms, self._known_ms)
 
     def _version(self, name: str, version: str) -> _Version | None:
-        """Return the record of a version; None if there is no room for a new one."""
+        """Return the record of a version; None if it is new and there is no room."""
         versions = self._services.get(name, {})
         if (found := versions.get(version)) is not None:
             return found
@@ -257,7 +259,10 @@ class LastHour(Listener):
             self._outages.forget(name, last_minute * MINUTE_MS)
 
     async def of(self, name: str, author: Callable[[str], str]) -> TrafficHistory:
-        """Return the last hour of a service. ``author`` may hide a token's name."""
+        """Return the last hour of a service.
+
+        ``author`` turns a token's name into the text to show, and may hide the name.
+        """
         present = await self._present(name)
         await self._add_waiting()
         now_ms = self._clock.wall_ms()

@@ -111,7 +111,7 @@ class PastOutages(Listener):
                     self._end(name, self._changed_ms(name))
 
     def _is_stored(self, name: str) -> bool:
-        """True if the catalog's record alone says that a service is down."""
+        """True if the stored outage shows the service as down, without a verdict."""
         catalog = self._catalog
         is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
         return is_down and catalog.failovers.get(name) is None

@@ -239,9 +239,9 @@ class Demo:
             yield self._when_back("Everything is back.")
 
     def _when_back(self, event: str) -> Message:
-        """Make the message after a restore.
+        """Return the message to show after everything has been started again.
 
-        Recent failures can still keep a service down.
+        It says so if recent failures still count against a service.
         """
         troubled = [
             name
@@ -270,7 +270,7 @@ class Demo:
         return [one for one in every if self._is_running(one)]
 
     def _is_releasing(self) -> bool:
-        """True during a release, and while the bad version is not yet listed."""
+        """True during a release, or if the bad version runs but is not listed yet."""
         if self._release is not None:
             return True
         bad = self._bad

@@ -27,7 +27,7 @@ class Keyboard:
 
     def __exit__(self, *_exc: object) -> None:
         if self._former_modes is not None and not self._is_in_background():
-            with suppress(termios.error):  # The terminal has hung up.
+            with suppress(termios.error):  # Raised if the terminal has hung up.
                 termios.tcsetattr(self._descriptor, termios.TCSANOW, self._former_modes)
                 termios.tcflush(self._descriptor, termios.TCIFLUSH)
 

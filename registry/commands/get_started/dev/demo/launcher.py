@@ -99,7 +99,8 @@ class Launcher:
 def main() -> None:
     launcher = Launcher()
     client_tls.system_https()  # Load the CA certificates once, instead of in each fork.
-    gc.freeze()  # Otherwise the collector of each fork would copy the shared pages.
+    # Without this, garbage collection in each fork would copy the shared memory pages.
+    gc.freeze()
     try:
         for line in sys.stdin.buffer:
             running = launcher.execute(msgspec.json.decode(line, type=Order))

@@ -59,7 +59,8 @@ POLICY = {"balancing": {"policy": "adaptive"}}
 ELECTING = "ledger"
 # The service that has a canary from the start.
 WITH_CANARY, CANARY_VERSION, CANARY_PCT = "shop", "2.1.0", 10
-# The service that gets a bad version. One service can have only one release at a time.
+# The service that gets a bad version. It is not WITH_CANARY, as a service can have only
+# one release at a time.
 WITH_BAD_VERSION, BAD_FAILURE_RATIO = "catalog", 0.3
 
 # The service that can be made to hang. Two call chains end at it.
@@ -81,7 +82,7 @@ class DemoInstance(Struct, frozen=True, tag=True):
 
 
 class Customers(Struct, frozen=True, tag=True):
-    """The process that sends requests to web."""
+    """The process that sends requests to the service "web"."""
 
     @property
     def name(self) -> str:
@@ -106,8 +107,8 @@ def choose_hosts() -> tuple[str, ...]:
     """Return three hosts that all lead to this machine.
 
     Linux listens on every address of 127.0.0.0/8, so any client can call the shop, also
-    through DNS and xDS. macOS has only 127.0.0.1. There the hosts are names, which the
-    shop resolves by itself, as curl and browsers do.
+    through DNS and xDS. macOS has only 127.0.0.1, so on macOS the hosts are names,
+    which the shop resolves by itself, as curl and browsers do.
     """
     try:
         for address in _ADDRESSES:

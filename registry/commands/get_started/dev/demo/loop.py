@@ -32,7 +32,7 @@ def show_demo(
     setup: ClientSetup,
     stop: threading.Event,
 ) -> None:
-    """Run the shop until ``stop`` is set, as by `q`, or all replicas have ended."""
+    """Run the shop until all replicas have ended, or ``stop`` is set (by `q`)."""
     settings_file = directory.path / SETTINGS_FILE
     try:
         settings_file.write_text("\n".join([*setup.exports(), ""]), "utf-8")

@@ -29,8 +29,8 @@ from registry.commands.get_started.dev.demo.layout import (
 from registry.support.outbound import client_tls
 
 CALL_TIMEOUT_S = 5.0
-# Each customer's path, and its pause in seconds after a response. Together they send 20
-# requests a second.
+# For each customer: the path that it requests, and its pause in seconds after each
+# response. Together, the customers send 20 requests a second.
 CUSTOMERS = (*[("/browse", 0.25)] * 4, *[("/buy", 0.5)] * 2)
 
 
@@ -75,8 +75,8 @@ class _Server:
         self._hangs = hangs
         self._services = services
         self.is_follower = instance.service == ELECTING
-        # Failures are spread evenly. Random ones would sometimes cluster, and open the
-        # breaker before the canary has a verdict.
+        # Failures are spread evenly. Random failures would sometimes come in a burst,
+        # and open the breaker before the canary has a verdict.
         self._failures_due = 0.0
 
     async def answer(self, request: web.BaseRequest) -> web.Response:

@@ -51,7 +51,7 @@ class Survey:
 
 
 def survey(leader_url: str) -> Survey:
-    """Ask the registry's leader; the URL is empty if there is none."""
+    """Ask the registry's leader. ``leader_url`` is empty if there is no leader."""
     try:
         return _survey(leader_url) if leader_url else Survey()
     except CommandFailed:

@@ -92,7 +92,8 @@ class DemoView:
     now: Moment
     before: Moment
     setup: ClientSetup
-    # A file with the exports of ``setup``, as they do not fit on the screen.
+    # A file with the shell commands that export ``setup``, as those commands do not fit
+    # on the screen.
     settings_file: Path
     log_tail: LogTail
 
