@@ -31,7 +31,8 @@ def scheme_of(one: Registration) -> str:
     if one.annotations and _is_eurekas_secure_port(one):
         hint = "https://"
     elif (one.check or one.checks) and hint[:4].lower() != "http":
-        # If the checks use both schemes, the port serves both. `min` then prefers http.
+        # If some checks use http and others https, the port serves both schemes. `min`
+        # then prefers http.
         hint = min(filter(None, map(_url_of, _own_checks(one))), default="")
     return scheme_at(one.port, one.metadata, hint)
 

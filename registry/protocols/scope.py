@@ -21,7 +21,7 @@ _DIGEST_BYTES = 8
 
 
 class Scope:
-    """Lookups among the services for which ``covers`` is true."""
+    """Looks up registrations among the services for which ``covers`` is true."""
 
     def __init__(self, catalog: Catalog, covers: Callable[[str], bool]) -> None:
         self.catalog = catalog
@@ -36,8 +36,8 @@ class Scope:
         """Return the registrations for a wanted id: live ones first, then ended ones.
 
         There are several if the scope covers services of several tokens, or if a
-        lagging replica chose an id. Within each of the two groups, registrations with a
-        substitute id come last.
+        lagging replica chose the id for one of them. Among both the live and the ended
+        ones, registrations with a substitute id come last.
         """
         found = self._standing_for(wanted, self.catalog.last_holder)
         if len(found) > 1:
@@ -72,10 +72,10 @@ class Scope:
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
         """Return the id to register under: the last holder's id, or a free id.
 
-        The substitute id is deterministic. If two replicas handle the same registration
-        concurrently, they choose the same id, and only one of the two writes succeeds.
-        Another client could occupy that predictable id, so the last resort is a random
-        id.
+        If neither ``wanted`` nor a ``preferred`` id is free, a substitute id is derived
+        from ``wanted``. Two replicas that handle the same registration concurrently
+        therefore choose the same id, and only one of the two writes succeeds. Another
+        client could occupy that predictable id, so the last resort is a random id.
         """
         if (holder := self.last_holder(wanted)) is not None:
             return holder.service_id
@@ -108,7 +108,10 @@ def wanted_id(registration: Registration) -> ServiceId:
 
 
 def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
-    """Return the annotations by which a lookup of the wanted id finds a substitute."""
+    """Return the annotations that link a substitute id to the wanted id.
+
+    They let a lookup of the wanted id find the registration.
+    """
     return () if service_id == wanted else ((STANDS_FOR, wanted),)
 
 

@@ -30,11 +30,12 @@ from registry.state.catalog import limits
 from registry.support.names.addresses import canonical_host
 from registry.support.names.labels import LABEL_NAMES
 
-# The most attempts of a write that conflicts with concurrent writes. Only one write
-# wins each attempt, and a service may add all its checks in parallel requests.
+# The most attempts of a write that conflicts with concurrent writes. Only one of the
+# conflicting writes succeeds per attempt, and a service may add all its checks in
+# parallel requests.
 MAX_TRIES = 20
 
-# These rules name no service. The handler finds the service, and then checks the
+# These access rules name no service. The handler finds the service, and then checks the
 # permission for it.
 WRITE = Rule(Permission.REGISTER)
 ROUTINE_WRITE = Rule(Permission.REGISTER, is_routine=True)
@@ -75,7 +76,7 @@ class Permissions:
         return self.covers(EVERY)
 
     def reads_secrets(self) -> bool:
-        """True if the client can read the secrets of all checks in a snapshot."""
+        """True if the client may take a snapshot, which has all checks' secrets."""
         return self._grant is None or self._grant.allows(Permission.BACKUP, EVERY)
 
     def services(self) -> tuple[str, ...]:
@@ -141,7 +142,10 @@ async def current_formers(
     permissions: Permissions,
     deadline_s: float,
 ) -> list[Registration]:
-    """Catch up, and return the registrations that ``sent`` may be based on."""
+    """Catch up with the cluster, and return the possible origins of ``sent``.
+
+    These are the stored registrations that ``sent`` may be based on.
+    """
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, permissions.covers)
 
@@ -149,8 +153,8 @@ async def current_formers(
 class BaseWriter:
     """Carries out one write request through the ``Registrar``, and raises its errors.
 
-    Create the writer after the body has arrived, because that starts the request's
-    deadline. Callers check the client's permissions before they call these methods.
+    Creating the writer starts the request's deadline, so create it only after the body
+    has arrived. Callers check the client's permissions before they call these methods.
     """
 
     def __init__(self, context: Context, permissions: Permissions, warn: Warn) -> None:
@@ -188,8 +192,8 @@ class BaseWriter:
         may_replace = may_replace and request.port != 0 and permissions is None
         before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
-            # A partial change, for example by an operator, must not give the
-            # registration a name that it is blocked from.
+            # A registration that is blocked from a name must stay blocked after a
+            # partial change, for example by an operator.
             request = replace(request, keeps_bars=True)
         if (
             before
@@ -204,8 +208,8 @@ class BaseWriter:
             and _keeps_probe(request, before)
         ):
             # This client did not send the stored probe, so do not give the probe this
-            # client's access. Another client may have aimed it at this client's private
-            # pages.
+            # client's access. Another client may have pointed the probe at this
+            # client's private pages.
             confined = replace(confined, origin="")
         service_id, _ = await self.registrar.register(
             confined,
@@ -239,7 +243,8 @@ def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
     equal to the stored check, but is a different object.
     """
     if request.has_single_check:
-        return True  # Only the native API sets such a check, so it was stored before.
+        # Only the native API sets a single check, so this client did not send it.
+        return True
     stored = {id(check) for check in before.checks if check.kind == "http"}
     return any(id(check) in stored for check in request.checks)
 

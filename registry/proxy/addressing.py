@@ -159,9 +159,9 @@ def is_forwarded(request: web.BaseRequest) -> bool:
 
 def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
     if is_local:
-        # A page that uses DNS rebinding can add `X-Forwarded-For` itself, but its
-        # `Host` always has the proxy's port. So also require a `Host` with another
-        # port, the default port 80.
+        # A web page that uses DNS rebinding can add `X-Forwarded-For` itself, but the
+        # port in its `Host` is always the proxy's port. So also require that `Host` has
+        # the default port 80, and that the proxy listens on a different port.
         is_safe = is_forwarded(request) and host.port == 80 != _own_port(request)
     else:
         is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None
@@ -177,16 +177,18 @@ def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
     """Refuse a request from another site's page; see ``http/access/pages.py``."""
     headers = request.headers
     if is_forwarded(request):
-        # A server has sent this. A foreign page could add a forwarding header only
-        # after a CORS preflight, and the proxy refuses preflights.
+        # Another server has forwarded this request. A foreign page could add a
+        # forwarding header only after a CORS preflight, and the proxy refuses
+        # preflights.
         return
     if site := headers.get("Sec-Fetch-Site"):
         is_foreign = site not in ("same-origin", "none")
     elif origin := headers.get("Origin"):
         is_foreign = origin != f"http://{headers.get('Host')}"
     else:
-        # Browsers send `Sec-Fetch-Site` over http only to localhost. Elsewhere, a
-        # page's GET looks like a GET from the address bar, so refuse both.
+        # Over plain http, browsers send `Sec-Fetch-Site` only to localhost. For other
+        # hosts, a GET by a foreign page looks like a GET from the address bar, so
+        # refuse both.
         is_browser = headers.get("User-Agent", "").startswith("Mozilla/")
         is_foreign = is_browser and not is_localhost(host.name)
     if is_foreign:

@@ -21,7 +21,7 @@ from registry.http.connections.sockets import freeze_receive_buffer, limit_unsen
 MIN_READ_BYTES, MAX_READ_BYTES = 12 * 1024, 192 * 1024
 SPARE_BYTES = 8 * 1024**2
 # The buffer size for aiohttp's stream readers. A reader pauses its connection when
-# twice this much is buffered, so after one full read of MIN_READ_BYTES.
+# twice this much is buffered, which happens after one full read of MIN_READ_BYTES.
 BUFFER_BYTES = 5 * 1024
 # The limits on the unsent bytes that the kernel holds for a connection. The small limit
 # costs CPU time, so it applies only when more than FEW_CONNECTIONS are open.
@@ -57,7 +57,10 @@ class ReadBudget:
 
 
 class _LimitedReads(asyncio.BufferedProtocol):
-    """Wraps a protocol to limit its reads. The event loop would read 256 kB at once."""
+    """Wraps a protocol to limit the size of its reads.
+
+    Otherwise the event loop would read 256 kB at once.
+    """
 
     def __init__(
         self, budget: ReadBudget, transport: asyncio.Transport, reads_rest: bool
@@ -94,8 +97,8 @@ class _LimitedReads(asyncio.BufferedProtocol):
         freeze_receive_buffer(own, is_frozen=grown >= budget.kernel_spare_bytes)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        # An instance that refuses an upload closes the connection, so a write may fail
-        # before we have read its response.
+        # An instance that refuses an upload closes the connection, so our write may
+        # fail before we have read the instance's response. Read that response now.
         if exc is not None and self._reads_rest:
             with suppress(OSError):
                 while count := os.readv(self._socket.fileno(), [self._budget.buffer]):

@@ -200,8 +200,8 @@ class _CallerProtocol(RequestHandler):
             return
         super().data_received(data)
         request = self.request
-        # aiohttp queues a parse error behind the current request, which would then wait
-        # for its body forever.
+        # If the body cannot be parsed, aiohttp queues the error behind the current
+        # request. That request would then wait for its body forever.
         if request is not None and self.has_queued and not request.content.is_eof():
             self.drop_queued()
             if not request.writer.output_size:

@@ -34,7 +34,10 @@ class ProxyCounters:
     _next_line_s: dict[str, float] = field(default_factory=dict)
 
     def failed(self, error: ProxyError) -> None:
-        """Count an error. Each code is logged at most once in ``LOG_EVERY_S``."""
+        """Count an error.
+
+        Each error code is logged at most once per ``LOG_EVERY_S``.
+        """
         code, now_s = error.code, time.monotonic()
         self.errors[code] += 1
         if now_s >= self._next_line_s.get(code, 0.0):
@@ -47,7 +50,7 @@ class ServiceCalls:
     """The status counts and the latency histogram of the calls to one service."""
 
     def __init__(self) -> None:
-        # Start with zeros, so that Prometheus sees the first error as an increase.
+        # Start the counts at 0, so that Prometheus sees a first error as an increase.
         self.statuses = Counter(dict.fromkeys(("2xx", "4xx", "5xx", "none"), 0))
         # The counts for BUCKETS_S, not cumulative. The extra last bucket has no upper
         # bound.
@@ -65,7 +68,7 @@ class ServiceCounters:
         self.by_label = {name: ServiceCalls() for name in (OTHER, *configured)}
 
     def known(self, view: View | None, name: str) -> str:
-        """Return a service's name if it has a label or instances, or else ""."""
+        """Return a service's name if it has a metric label or instances, or else ""."""
         if view is not None:
             name = view.name
         return name if name in self.by_label or (view and view.entries) else ""

@@ -92,7 +92,7 @@ class Exchange:
             timer.cancel()
 
     def close(self) -> None:
-        """Pool the connection if request and response are complete; else close it."""
+        """Return the connection to the pool, or close it if the call is incomplete."""
         if self.upload is not None:
             self.upload.cancel()
         transport = self._connection.transport

@@ -36,10 +36,11 @@ _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
-# Weaker signs that another server has forwarded a request. With one of these headers,
-# cookies keep `Secure`. Unlike the signs in ``_may_be_relayed``, they do not cause a
-# second cookie with the original path, as some clients raise an error when two cookies
-# share a name.
+# Weaker signs that another server has forwarded a request. If the request has one of
+# these headers, the response's cookies keep `Secure`. Unlike the signs in
+# ``_may_be_relayed``, these headers do not make the proxy send each rewritten cookie a
+# second time with its original path. Some clients raise an error when two cookies share
+# a name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # The `traceparent` header of W3C Trace Context. Only versions after 00 may have extra
 # fields.
@@ -132,8 +133,8 @@ def answer_head(
         head += _raw(f"Location: {location}\r\n")
     headers: Iterable[tuple[bytes, bytes]] = answer.raw_headers
     if rewrites_cookies and "Set-Cookie" in answer.headers:
-        # Add no prefix that has a tag (`;tag=`), as a cookie's path cannot contain a
-        # semicolon.
+        # Do not add a prefix that contains a tag (`;tag=`), as a cookie's path cannot
+        # contain a semicolon.
         if target.prefix and ";" not in target.prefix:
             headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
         if instance.scheme == "https" and not _keeps_secure(request):
@@ -142,9 +143,10 @@ def answer_head(
 
 
 def request_lines(message: RawRequestMessage) -> bytes:
-    """Like ``request_head``, but only drop headers, for the fast path.
+    """Return the header lines to relay on the fast path.
 
-    The result has no request line and no `Host`.
+    Unlike ``request_head``, this only drops headers and adds none. The result has no
+    request line and no `Host`.
     """
     dropped = _dropped(_NOT_IN_REQUESTS, message.headers.getall("Connection", ()))
     return _lines(message.raw_headers, dropped)
@@ -218,7 +220,7 @@ def _keeps_secure(request: web.BaseRequest) -> bool:
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:
-    """Rewrite a redirect to the instance itself, so that it goes through the proxy."""
+    """Make a redirect go through the proxy if it points to the instance itself."""
     found = _URL.fullmatch(location)
     assert found is not None
     scheme, at, path = found.groups()

@@ -76,8 +76,8 @@ class CallRecord:
     def __enter__(self) -> Self:
         if self._recorder.tracing and isinstance(self.request, web.BaseRequest):
             # The full path includes the service name as the caller wrote it, which may
-            # be a login with a password. So use the full path only if ``service``
-            # considers the name safe to show.
+            # be a login with a password. So use the full path only if ``self.service``
+            # is not empty, which means that the name is safe to show.
             path = self.request.rel_url.raw_path if self.service else self.path
             self.span = self._recorder.tracing.begin(self.request, path)
         return self

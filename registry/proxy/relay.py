@@ -39,8 +39,8 @@ from registry.proxy.websockets import relay_websocket
 MAX_KEPT_BYTES = 64 * 1024
 # The total time that one call may spend on connecting, over all its tries.
 CONNECT_S = 10.0
-# A trial call counts as passed once its response body has flowed for this long. It is
-# not judged at the body's end, because the next trial call has to wait for it.
+# A trial call counts as passed once its response body has flowed for this long. Waiting
+# for the end of the body would delay the next trial call.
 TRIAL_BODY_S = 0.5
 # A trial call counts as given up once its body has stalled for this long.
 TRIAL_STALL_S = 5.0
@@ -306,9 +306,9 @@ async def _judge_trial(attempts: Attempts) -> None:
 async def connected[T](attempts: Attempts, connecting: Awaitable[T]) -> T:
     """Await a connection. Raises ProxyError.
 
-    If a service has only one instance, that try gets the whole connect timeout. If
-    another instance is listed meanwhile, the wait ends early, so that time is left for
-    a retry.
+    If a service has only one instance, the try at that instance gets the whole connect
+    timeout. If another instance is listed meanwhile, the wait ends early, so that time
+    is left for a retry.
     """
 
     def end_early() -> None:

@@ -63,7 +63,10 @@ class ProxySettings:
 async def serve(
     settings: ProxySettings, registry: AsyncRegistry, stop: asyncio.Event
 ) -> None:
-    """Serve until ``stop`` is set. Setting it again aborts the calls in flight."""
+    """Serve until ``stop`` is set.
+
+    Setting ``stop`` a second time aborts the calls in flight.
+    """
     loop = asyncio.get_running_loop()
     counters = ProxyCounters()
     services = Services(registry.calls, settings.offered)

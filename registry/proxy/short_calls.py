@@ -115,7 +115,7 @@ class ShortCalls:
         return True
 
     def respond(self, wire: asyncio.Transport, response: bytes) -> None:
-        """Queue a response. It is sent before aiohttp could handle a later request."""
+        """Queue a response, to be sent before aiohttp can handle a later request."""
         self._write_soon()
         self._responses.append((wire, response))
 
@@ -177,7 +177,7 @@ class ShortCalls:
 
 
 class ShortCall:
-    """One fast-path call. If it is handed over, ``relay`` sees it as a ``Begun``."""
+    """One fast-path call. It implements ``Begun``, so that ``relay`` can take over."""
 
     # The error from picking an instance, if any.
     error: Exception | None = None

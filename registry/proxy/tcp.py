@@ -1,9 +1,9 @@
 """Relays TCP connections, from ports that each lead to one service.
 
 Each connection is one call. Its outcome is reported as soon as the proxy has connected
-to an instance. For load balancing, it counts as in progress until it ends. Unless both
-sides close it cleanly, both get a reset, so that neither mistakes a broken stream for a
-complete one.
+to an instance. For load balancing, the call counts as in progress until the connection
+ends. Unless both sides close the connection cleanly, both get a reset, so that neither
+mistakes a broken stream for a complete one.
 """
 
 import asyncio
@@ -65,9 +65,9 @@ class TcpRelay:
         self._options = options
         self._resolver = SystemResolver()
         self._tasks: set[asyncio.Task[None]] = set()
-        # For each view, the connections that are closed if their instance loses a tag.
-        # Maps each connection's task to its instance and the tags that the instance
-        # must keep.
+        # For each view: the connections that must be closed if their instance loses a
+        # tag. The inner dict maps a connection's task to the connection's instance, and
+        # the tags that the instance must keep.
         self._tagged: dict[View, dict[asyncio.Task[Any], tuple[str, Tags]]] = {}
 
     def accept(
@@ -114,9 +114,9 @@ class TcpRelay:
     async def _try(
         self, caller: _Side, attempts: Attempts, tags: Tags, record: CallRecord
     ) -> bool:
-        """Connect and relay until the end.
+        """Connect to an instance, and relay until the connection ends.
 
-        Return False if a retry has begun instead.
+        Return False if this try has failed and a retry has begun.
         """
         call = attempts.call
         record.tries.append(call)
@@ -172,10 +172,11 @@ def _needed_tags(call: Call, asked: Tags) -> Tags:
 
 
 def _holders(view: View, tags: Tags) -> set[str]:
-    """Return the instances that may keep the connections that need these tags.
+    """Return the instances whose connections for these tags may stay open.
 
-    A frozen primary cannot remove a tag that it has set itself. So an unhealthy
-    instance's tags count only while no healthy instance has the same tags.
+    An instance that has frozen, such as a database's primary, cannot remove a tag that
+    it has set itself. So an unhealthy instance's tags count only while no healthy
+    instance has the same tags.
     """
     entries = () if view.is_closed else view.entries
     every = (one for entry in entries for one in (entry.instance, *entry.others))

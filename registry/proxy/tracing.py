@@ -1,4 +1,4 @@
-"""`--trace`: a span for each HTTP call. Only that option imports this module.
+"""Creates a span for each HTTP call. Imported only if `--trace` is set.
 
 While a call runs, its span is the current span. The client library therefore adds a
 child span for each try (``registry/client/calling/spans.py``). The OpenTelemetry SDK
@@ -35,9 +35,9 @@ class Tracing:
         """Set up the SDK. An invalid OTEL_ variable may raise any exception."""
         self.propagator = _propagator()
         self.methods = _words("OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS", KNOWN_METHODS)
-        # A try's span keeps the name `try SERVICE` of earlier releases, as queries and
-        # dashboards may rely on it. Users can opt in to the name from the HTTP
-        # conventions.
+        # By default, a try's span keeps the name that earlier releases used, `try
+        # SERVICE`, as queries and dashboards may rely on it. Users can opt in to the
+        # name from OpenTelemetry's HTTP conventions.
         opted_in = _words("OTEL_SEMCONV_STABILITY_OPT_IN")
         self.renames_tries = "http" in opted_in or "http/dup" in opted_in
         resource = Resource.create({"registry.caller": caller} if caller else {})
@@ -136,7 +136,10 @@ class ProxySpan:
 
 
 def _propagator() -> CompositePropagator:
-    """Build the propagator. OpenTelemetry's own would fail on a missing format."""
+    """Build the propagator of trace headers, and skip formats that are missing.
+
+    OpenTelemetry's default propagator would fail if a format is not installed.
+    """
     installed = entry_points(group="opentelemetry_propagator")
     names = _words("OTEL_PROPAGATORS", "tracecontext,baggage")
     if missing := [one for one in names if one not in (*installed.names, "none")]:

@@ -111,7 +111,8 @@ class Pruned:
     """What ``prune`` has removed, and what is left."""
 
     removed: tuple[str, ...]
-    # How many snapshots are left of the saved cluster, and of other clusters.
+    # How many snapshots are left of the cluster that was just saved, and of other
+    # clusters.
     own: int
     others: int
     other_clusters: int
@@ -119,8 +120,9 @@ class Pruned:
     # How many older snapshots of the cluster have a later time in their names than the
     # file just saved, because a clock was wrong.
     misnamed: int
-    # The name of the cluster's newest snapshot that has a higher index than the file
-    # just saved. Such a snapshot shows that writes were lost. Empty if there is none.
+    # The name of the cluster's newest snapshot whose index is higher than that of the
+    # file just saved; empty if there is none. Such a snapshot shows that the cluster
+    # has lost writes.
     lost: str
     # The name of a former cluster's newest snapshot, or empty. It is set only when a
     # cluster saves its first snapshot and was not restored from any cluster in the
@@ -204,7 +206,8 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
             old = read_saved_ends(file)
     except OSError, SnapshotDamaged, NewerFormat:
-        return None  # There is no file, or none that this version could have saved.
+        # There is no file, or the file is not one that this version could have saved.
+        return None
     is_earlier = old.cluster_id == summary.cluster_id and old.index <= summary.index
     aside = path.with_name(f"{path.name}.{old.cluster_id}")
     if is_earlier or came_from(summary.cluster_id, old.cluster_id):
@@ -249,7 +252,7 @@ def find(directory: Path) -> SnapshotListing:
             with closing(DirectoryFiles(directory).open_read(name)) as file:
                 saved = Saved(directory / name, read_saved_ends(file))
         except FileNotFoundError:
-            continue  # another job has removed it
+            continue  # Another job has removed the file.
         except SnapshotDamaged as error:
             found.damaged[name] = str(error)
         except (NewerFormat, OSError) as error:
@@ -264,16 +267,17 @@ def find(directory: Path) -> SnapshotListing:
 def remove_unfinished(directory: Path, name: str = "") -> None:
     """Remove the unfinished files that killed processes have left.
 
-    Otherwise a disk that they have filled would stay full. ``name`` is the snapshot
-    whose unfinished files are removed. If it is empty, all names in the format of
-    ``name_at`` match. Errors are ignored, because the next write reports them.
+    Otherwise a disk that these files have filled would stay full. ``name`` is the
+    snapshot whose unfinished files are removed. If it is empty, all names in the format
+    of ``name_at`` match. Errors are ignored, because the next write reports them.
     """
     with suppress(OSError):
         for part in directory.iterdir():
             match = _PART.fullmatch(part.name)
             if match and (match[1] == name if name else _SAVED.fullmatch(match[1])):
                 with suppress(OSError):
-                    # A clock that was ahead may have left a time in the future.
+                    # Use the absolute age: a clock that was ahead may have given the
+                    # file a time in the future.
                     if abs(time.time() - part.stat().st_mtime) > PART_FOR_S:
                         part.unlink()
 
@@ -345,7 +349,10 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
 
 
 def _continues(own: list[Saved], others: list[list[Saved]]) -> bool:
-    """True if ``own`` was restored from one of ``others``, or if there are none."""
+    """True if the cluster of ``own`` was restored from one of ``others``.
+
+    Also True if ``others`` is empty.
+    """
     cluster_id = own[0].cluster_id
     return not others or any(came_from(cluster_id, o[0].cluster_id) for o in others)
 
@@ -398,7 +405,7 @@ def newest_in(directory: Path) -> Newest:
 
 
 def _last_cluster(clusters: list[list[Saved]]) -> list[Saved] | None:
-    """Return the snapshots of the cluster that succeeded all others, or None."""
+    """Return the snapshots of the cluster that came after all others, or None."""
     for files in clusters:
         others = [other for other in clusters if other is not files]
         is_last = all(_is_after(files, other) for other in others)
@@ -408,7 +415,7 @@ def _last_cluster(clusters: list[list[Saved]]) -> list[Saved] | None:
 
 
 def _is_after(files: list[Saved], other: list[Saved]) -> bool:
-    """True if a cluster began after the last snapshot of another."""
+    """True if the cluster of ``files`` began after the last snapshot in ``other``."""
     begins = first_index(files[0].cluster_id)
     return begins > other[0].meta.index and files[-1].at_ms >= other[0].at_ms
 
@@ -416,15 +423,15 @@ def _is_after(files: list[Saved], other: list[Saved]) -> bool:
 def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
     """Return the other clusters that could still be the newest.
 
-    A cluster is ruled out if a restore that led to the cluster of ``files`` replaced
-    it.
+    The cluster of ``files`` may come from a chain of restores. A cluster that one of
+    these restores replaced is ruled out.
     """
     while others:
         origin = next(
             (o for o in others if came_from(files[0].cluster_id, o[0].cluster_id)), None
         )
         if origin is None:
-            # Earlier versions did not record the origin.
+            # Earlier releases of the registry did not record a cluster's origin.
             return others if len(others) > 1 else []
         # When restoring the origin, the operator saw the clusters with later snapshots
         # and rejected them. Only clusters older than the origin remain.

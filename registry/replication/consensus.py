@@ -161,7 +161,8 @@ class ReplicaConsensus:
         return Roster(members.epoch, members.ids, members.joining)
 
     def _forget_view_if_behind(self) -> None:
-        # A replica that has applied its own write has caught up.
+        # A replica that has applied its own write has caught up, so drop a cached view
+        # that says otherwise.
         if self._view is not None and not self._view.caught_up:
             self._view = None
 

@@ -66,7 +66,10 @@ class Proposals:
         return not is_leader_silent(self._consensus.view())
 
     def agreed_rules(self) -> SchemaRules:
-        """Return the schema rules for new commands, or the newest rules if unknown."""
+        """Return the schema rules for new commands.
+
+        If the cluster's agreed schema is not known, return the newest rules.
+        """
         view = self._consensus.view()
         is_known = view.caught_up and view.written_schema > NONE_YET
         return rules_of(view.written_schema if is_known else SCHEMA)

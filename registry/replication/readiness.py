@@ -67,8 +67,8 @@ def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None
 
     Reads work without a quorum. Therefore a silent leader, a full disk or lag makes the
     replica unready only if ``leader_required`` is True, which callers set if they want
-    to write. Lag also makes it unready if a majority of the members is up to date,
-    because they can take over its clients.
+    to write. Even without that flag, a lagging replica is unready if a majority of the
+    members is up to date, because those members can take over its clients.
     """
     if view.stopping:
         return Stopping("this replica is shutting down")

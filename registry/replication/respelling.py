@@ -40,7 +40,7 @@ class Respelling:
         await asyncio.Event().wait()
 
     async def _move_all(self) -> bool:
-        """Return whether nothing is left to move."""
+        """Move the non-canonical addresses, and return True if none is left."""
         keys = await self._others()
         try:
             for start in range(0, len(keys), KEYS_AT_ONCE):

@@ -44,7 +44,7 @@ class Separating:
         await asyncio.Event().wait()
 
     async def _separate_all(self) -> bool:
-        """Return whether nothing is left to split."""
+        """Split the registrations, and return True if none is left to split."""
         items = await self._items()
         try:
             for start in range(0, len(items), ITEMS_AT_ONCE):

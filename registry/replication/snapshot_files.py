@@ -70,14 +70,18 @@ class Summary:
     def left_out(self) -> dict[str, int]:
         """Maps each part left out of the backup to its number of missing entries.
 
-        Tokens come first, because a backup that includes the tokens is complete.
+        "tokens" is listed before "keys", because a backup that includes the tokens
+        lacks nothing else either.
         """
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
 
     @property
     def lacks(self) -> list[str]:
-        """The parts that this file lacks. An older file with them must be kept."""
+        """The parts that this file lacks.
+
+        An older file that has those parts must be kept.
+        """
         return [VERIFIED] if self.unverified else list(self.left_out)
 
 
@@ -142,7 +146,10 @@ def verified(path: Path) -> Summary:
 
 
 def has(what: str, path: Path) -> bool:
-    """True if a file has verified content, keys or tokens; see ``Summary.lacks``."""
+    """True if a file has the part ``what``: verified content, keys or tokens.
+
+    See ``Summary.lacks``.
+    """
     try:
         found = inspect(path)
     except FileRefused:
@@ -171,7 +178,10 @@ def load(path: Path) -> tuple[LoadedState, Summary]:
 
 
 def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
-    """Find out why a file did not load. Damage is reported before a newer format."""
+    """Find out why a file did not load, and raise if it is damaged or too new.
+
+    If both apply, the damage is reported.
+    """
     try:
         verify(file)
     except SnapshotDamaged as error:
@@ -262,7 +272,8 @@ def receive(
             summary = verified(temporary)
             path = settle(temporary, summary)
             writer.publish(path.name)
-            # If both names are links to one file, the rename has done nothing.
+            # Remove the temporary name. The rename leaves it in place if both names are
+            # hard links to one file.
             temporary.unlink(missing_ok=True)
     except BaseException:
         writer.abort()

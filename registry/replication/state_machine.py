@@ -25,7 +25,7 @@ from registry.state.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
-    """True for a key-value command, once the agreed schema supports keys."""
+    """True if this is a key-value command, and the agreed schema supports keys."""
     return agreed_schema >= SchemaOf.keys and command.startswith(
         TYPE_PREFIX, TYPE_OFFSET
     )
@@ -86,9 +86,10 @@ class ReplicatedCatalog(CatalogMachine):
     def agreed(self, schema: int) -> None:
         """Start a restored cluster's lock delay, once its schema supports locks.
 
-        A restored cluster must wait before it grants locks, but the backup's schema was
-        too old to store that delay. The delay is still needed, because the former
-        cluster may have been upgraded after the backup, and may have granted locks.
+        A restored cluster must wait before it grants locks. If the backup's schema was
+        too old to store that delay, the delay starts only now. The delay is still
+        needed, because the former cluster may have been upgraded after the backup, and
+        may have granted locks.
         """
         super().agreed(schema)
         index, was_used = self.catalog.index, self.locks.store.was_used
@@ -149,7 +150,10 @@ class ReplicatedCatalog(CatalogMachine):
             raise ValueError(f"the snapshot could not be read: {error}") from error
 
     def free_replaced(self) -> Iterator[None]:
-        """Free the states that snapshots replaced, without waiting for log entries."""
+        """Free the memory of states that snapshots have replaced.
+
+        This does not wait for further log entries.
+        """
         while self.free_some() or self.keys.free_some():
             yield
 

@@ -22,8 +22,9 @@ async def supervise(
     """
     own = asyncio.current_task()
     while True:
-        # Run it in its own task. If a child fails while a task group is only waiting
-        # for its children, Python 3.11 leaves the group's task marked as cancelled.
+        # Run ``duty`` in its own task. If a child fails while a task group is only
+        # waiting for its children, Python 3.11 leaves the group's task marked as
+        # cancelled.
         running = asyncio.ensure_future(duty())
         try:
             await running
@@ -31,6 +32,7 @@ async def supervise(
             log.exception("Background task failed and starts again", duty=name)
             observer.observe_task_failure(name)
         if own is not None and own.cancelling():
-            # A task group that raises other errors swallows the cancellation.
+            # Raise the cancellation again: a task group swallows it if the group also
+            # raises other errors.
             raise asyncio.CancelledError
         await asyncio.sleep(RESTART_S)

@@ -117,7 +117,8 @@ class WorkQueue[K: Hashable, V]:
                         self._in_flight.update(batch)
                         group.create_task(work(batch))
         finally:
-            # A task that is cancelled before its first step never runs `work`.
+            # Finish the remaining keys here, because a task that is cancelled before it
+            # starts never runs `work`.
             self._finish(list(self._in_flight))
 
     def _finish(self, keys: Iterable[K]) -> None:

@@ -19,9 +19,10 @@ def named_own(request: Request) -> Iterable[str]:
 
 
 def listed(request: Request) -> Iterable[str]:
-    """Return the services that a list needs permission for: normally all of them.
+    """Return the services that the client needs permission for to get a list.
 
-    With ``?permitted``, return none, because the handler then filters the list.
+    Normally these are all services. With ``?permitted``, return none, because the
+    handler then filters the list.
     """
     return () if options.PERMITTED.read(request.query) else (EVERY,)
 

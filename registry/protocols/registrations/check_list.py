@@ -187,8 +187,8 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         _KINDS,
     ),
 )
-# Serializers write these values for unset fields. `False` is covered too, as it equals
-# 0.
+# Serializers write these values for unset fields. Because `False == 0`, this also
+# covers `False`.
 _UNSET: tuple[object, ...] = ("", 0, [], {})
 _TABLE: Table = tuple(replace(field, unset=_UNSET) for field, _ in _ROWS)
 _COUNTS_FOR = {field.name: kinds for field, kinds in _ROWS}
@@ -298,7 +298,7 @@ def _parse(sent: Fields, place: int, own: checks.Checked, warn: Warn) -> NamedCh
 
 
 def _within_limits(sent: Fields, path: str, warn: Warn) -> Fields:
-    """Clamp numbers, so one bad value does not leave an instance without a check."""
+    """Clamp out-of-range numbers, so that the check is kept instead of dropped."""
     fields = dict(sent)
     for name, (low, high) in _BOUNDS.items():
         read = scalars.seconds if name.endswith("_seconds") else scalars.whole_number

@@ -89,7 +89,8 @@ def _path(value: object, field: str, reading: _Checking) -> str:
 
 
 # ``other_words`` has the field names of Consul, Nomad, Kubernetes, docker compose,
-# Eureka and load balancers. For checks, they are translated, not only suggested.
+# Eureka and load balancers. In a check, such a name is translated to ours, instead of
+# only causing a suggestion.
 ROWS: Table = (
     Field(
         "kind",
@@ -153,8 +154,8 @@ _DOCUMENTED = frozenset(FIELDS)
 _KNOWN = KnownFields(_TABLE)
 _OWN_NAMES = Names(FIELDS)
 
-# In other software, the field's name is the kind of check and its value is the target,
-# as in `{"tcp": "host:port"}`.
+# In other software, a check can have a field whose name is the kind of check, and whose
+# value is the target, as in `{"tcp": "host:port"}`.
 _TARGETS = ("http", "https", "tcp", "grpc")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 # Marks the kinds of checks that the registry cannot run remotely, such as scripts.
@@ -191,7 +192,7 @@ _Given = dict[str, tuple[str, object]]
 
 
 def parse_check(value: object, checked: Checked, warn: Warn) -> Check | None:
-    """Parse the field. Return None if there is no check. Raises InvalidField."""
+    """Parse the field ``check``; None if there is no check. Raises InvalidField."""
     if isinstance(value, str):
         value = _of_text(value.strip())
     if not isinstance(value, dict):
@@ -314,7 +315,8 @@ def _port_in(place: object) -> int:
 def _set_target(given: _Given, checked: Checked) -> str:
     """Set ``kind`` and ``path`` in ``given`` to what the client wants checked.
 
-    If the registry cannot check that, return the name of the field with the cause.
+    If the registry cannot run such a check, return the name of the field that makes the
+    check impossible.
     """
     for place in ("host", "port"):
         if place in given:
@@ -328,7 +330,8 @@ def _set_target(given: _Given, checked: Checked) -> str:
     elif "kind" in given or "path" in given:
         name, value = given.get("kind", ("kind", DEFAULT_KIND))
         kind = _WORDS.meant(str(value))
-        # If the client used our field `kind`, a bad value gets the usual error later.
+        # If the client used our own field name `kind`, an invalid value gets the usual
+        # error later.
         if kind not in _TARGETS:
             return impossible if name == "kind" else name
         name, value = given.get("path", ("path", True))
@@ -376,8 +379,8 @@ def here(
 ) -> tuple[str, str] | None:
     """Return a check's kind and path, or None if it targets another address.
 
-    ``value`` is an address, a port, an object as in Kubernetes, or true. It may use
-    another name for the registered host, unless ``by_any_name`` is False.
+    ``value`` is an address, a port, an object as in Kubernetes, or true. An address may
+    refer to the registered host by another name, unless ``by_any_name`` is False.
     """
     if value is True:
         value = DEFAULT_PATH if kind == "https" else ""

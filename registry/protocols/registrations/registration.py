@@ -84,8 +84,8 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
     rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
-    # The stored checks of this instance. A client may send their results back in
-    # `checks` to keep them.
+    # The stored checks of this instance. A client can keep the checks' current results
+    # by sending those results back in `checks`.
     stored_checks: tuple[NamedCheck, ...] = ()
 
 
@@ -124,8 +124,9 @@ def _by_rules(
         )
         raise invalid("host", rule)
     if sent.get("elected") is True and isinstance(tags := sent.get("tags"), list):
-        # The client has read an elected leader and is registering it again. Drop the
-        # tag `leader`, or the instance would keep it after losing the leadership.
+        # The client has read the registration of an elected leader, and is sending it
+        # back. Drop the tag `leader`, or the instance would keep that tag after losing
+        # the leadership.
         sent = {**sent, "tags": [tag for tag in tags if tag != LEADER]}
     request = _KNOWN.read(sent, partial(_parse, warn, peer, terms, sent.keys()), warn)
     if request.checks:
@@ -158,8 +159,8 @@ def _with_first_status(
     elif not _has_full_check(request.check, request.health_endpoint) and all(
         one.is_reported for one in named
     ):
-        # Only a probe can end the status "starting", and there is none. The TTL checks
-        # keep the instance unlisted until their first report.
+        # Do not use the status "starting", as there is no probe that could end it. The
+        # TTL checks still keep the instance unlisted until their first report.
         status = Status.HEALTHY
     return msgspec.structs.replace(request, checks=named, initial_status=status)
 
@@ -224,9 +225,9 @@ def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[st
 def _was_ignored(field: str, reading: Registering) -> bool:
     """True if release 0.1.0 would have accepted this body, but ignored the field.
 
-    That release knew only the documented spelling of each field. A client that has
-    always sent another spelling must not have its instances unlisted now that we
-    recognize it.
+    That release knew only the documented spelling of each field. Now that we recognize
+    other spellings too, a client that has always sent such a spelling must not have its
+    instances unlisted because of the field.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)
@@ -251,7 +252,10 @@ def _host(value: object, field: str, reading: Registering) -> str:
 
 
 def _host_in(given: str, field: str, port: object) -> str:
-    """Return the host in ``host:port`` or a URL. Its port must be that of the body."""
+    """Extract the host from ``host:port`` or from a URL.
+
+    If ``given`` includes a port, it must equal the body's field ``port``.
+    """
     if is_host(given):
         return given
     if not given:
@@ -369,7 +373,7 @@ def _tags(value: object, field: str, _: Registering) -> tuple[str, ...]:
             return (printable(value, field, limits.MAX_TAG_LENGTH),)
         rule = f'must be a list of strings, such as ["a", "b"], not {kind_of(value)}'
         raise invalid(field, rule)
-    # Splitting an empty string gives [""] in many languages.
+    # Drop empty tags: in many languages, splitting an empty string gives [""].
     if None in value or "" in value:
         value = [tag for tag in value if tag not in (None, "")]
     if len(value) > limits.MAX_TAGS:
@@ -400,7 +404,10 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
 
 
 def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
-    """Validate a flag. An invalid value only warns, as earlier releases ignored it."""
+    """Validate a flag. An invalid value causes only a warning.
+
+    Earlier releases ignored such values.
+    """
     try:
         return FLAG.check(value, field, reading)
     except InvalidField as error:
@@ -446,9 +453,10 @@ def _is_unintended(field: str, reading: Registering) -> bool:
     """True if ``initial_status: starting`` would keep the instance unlisted by mistake.
 
     Without a full check, only a heartbeat with a status can end "starting". Release
-    0.1.0 listed such an instance anyway in two cases: it ignored other spellings of the
-    field, and it treated any object in ``check`` as a full check. Those clients must
-    keep working. In other cases, the client may intend to send that heartbeat.
+    0.1.0 listed such an instance anyway in two cases: if the field had another
+    spelling, which that release ignored, or if ``check`` was any object, which it
+    treated as a full check. Clients that rely on this must keep working. In other
+    cases, the client may intend to send that heartbeat.
     """
     parsed = reading.parsed
     endpoint = parsed.get("health_endpoint", "")
@@ -477,9 +485,9 @@ _SERVICE_ID = _identifier(
     SERVICE_ID, limits.MAX_SERVICE_ID_LENGTH, limits.SERVICE_ID_RULE
 )
 
-# The fields are validated in this order: the error names the first invalid field, and
-# some checks need the fields above them. ``other_words`` has Consul's and Eureka's
-# names.
+# The fields are validated in this order. The order matters because the error names the
+# first invalid field, and because validating some fields needs the fields above them.
+# ``other_words`` has Consul's and Eureka's names for a field.
 _ROWS: Table = (
     Field(
         "host",

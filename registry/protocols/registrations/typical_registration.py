@@ -111,7 +111,7 @@ def typical(table: Table, near: tuple[str, ...]) -> Typical:
 
 
 def _type_of(schema: Schema) -> Any:
-    """Return the type by which msgspec checks a schema, apart from its pattern."""
+    """Return a type with which msgspec enforces a schema, except for its pattern."""
     if "anyOf" in schema:
         return reduce(or_, map(_type_of, schema["anyOf"]))
     base: object

@@ -36,8 +36,8 @@ class Changes(Listener):
         self._is_used = False
         self._spellings = Spellings(context.catalog)
         self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
-        # Maps a name whose calls go to another service to that service, as
-        # ``holder_of`` last returned it.
+        # Maps a name to the service that gets its calls, if that is a different
+        # service. The values are the latest results of ``holder_of``.
         self._holders: dict[str, str] = {}
         # The failed-over services whose names end in something like a port, as in
         # `shop:80`.
@@ -61,7 +61,7 @@ class Changes(Listener):
         self._hosts.on_change.append(self._hosts_moved)
 
     async def use(self) -> None:
-        """Follow the catalog from now on. Return when all names are known."""
+        """Start following the catalog, and wait until all service names are known."""
         if not self._is_used:
             self._is_used = True
             self._hosts.use()
@@ -97,7 +97,7 @@ class Changes(Listener):
         return self.holder_of(first)
 
     def holder_of(self, name: str) -> str:
-        """Return the service that gets the calls for a name. Usually that is the name.
+        """Return the service that gets the calls for a name, usually ``name`` itself.
 
         There are three special cases:
 
@@ -202,8 +202,8 @@ class Changes(Listener):
             self._names, self._remote_names = names, remote
             self.outline += 1
             concerned |= {EVERY, *holders}
-            # Also notify the other spellings of these names, because a target may now
-            # resolve to a different service.
+            # Also report a change for the other spellings of these names, because a
+            # client's target may now resolve to a different service.
             for name in services:
                 bare = PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))

@@ -57,10 +57,10 @@ _LEAST_INTERVAL_MS = 1_000
 # A policy that retries on either of these conditions makes Envoy retry a failed
 # connection.
 _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
-# How many concurrent retries Envoy allows regardless of the retry budget. A killed
-# instance fails its whole share of the calls at once, and Envoy charges even failed
-# connections to that budget. A policy that retries on HTTP statuses keeps Envoy's
-# default of 3.
+# How many concurrent retries Envoy allows regardless of the retry budget. Many are
+# needed: when an instance is killed, all its calls fail at once, and Envoy charges even
+# the retries of failed connections to the budget. A policy that retries on HTTP
+# statuses keeps Envoy's default of 3.
 _FREE_RETRIES = 1_000
 # Replaces the clients' default limit of 1,024 connections and requests. It is the
 # largest value that fits a signed 32-bit integer.
@@ -75,10 +75,10 @@ _IGNORE_BROKEN_CONNECTIONS = {
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
     """True if a retry may go to the canary when only one stable instance exists.
 
-    This is not allowed if the policy has its own retry rules, which could send every
-    503 to the canary. It is not allowed with a timeout either, which could send every
-    slow call there. With consistent hashing it would be useless, because calls reach a
-    backup only after an ejection.
+    Such retries are not allowed if the policy has its own retry rules, which could send
+    every 503 to the canary. Nor are they allowed if the policy has a timeout, which
+    could send every slow call there. With consistent hashing they would be useless,
+    because calls reach a backup only after an ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -122,8 +122,8 @@ def cluster(
         return document
     # A cluster with a stable name reports its statistics under its positional name,
     # such as `shop/1.0`, through `alt_stat_name`. Over REST, an outdated cluster
-    # lingers for seconds. It gets no such name, so that it cannot overwrite the gauges
-    # of its successor, such as the number of healthy endpoints.
+    # lingers for seconds. Such a cluster gets no `alt_stat_name`, so that it cannot
+    # overwrite its successor's gauges, such as the number of healthy endpoints.
     position = by_position(name)
     if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
@@ -143,8 +143,9 @@ def cluster(
                 # show that the instance works again.
                 document["outlier_detection"][_UNEJECTS] = False
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
-            # Envoy counts an external client's stalled upload as a broken connection.
-            # Ejecting for that could move all calls to the canary.
+            # If an external client's upload stalls, Envoy counts that as a broken
+            # connection to the instance. Ejecting the instance for that could move all
+            # calls to the canary.
             document["outlier_detection"] |= _IGNORE_BROKEN_CONNECTIONS
     document["circuit_breakers"] = _envoy_limits(policy, caller)
     return document | _envoy_http(protocols, caller)
@@ -168,7 +169,8 @@ def for_websockets(document: Document) -> Document:
     document["eds_cluster_config"]["service_name"] += WEBSOCKET
     outliers = document.get("outlier_detection", {})
     if outliers.get("enforcing_consecutive_local_origin_failure"):
-        document |= _connection_checks()  # Find dead instances by checks instead.
+        # Broken connections will be ignored, so detect dead instances by health checks.
+        document |= _connection_checks()
         outliers[_UNEJECTS] = False
     outliers |= _IGNORE_BROKEN_CONNECTIONS
     return document
@@ -180,9 +182,9 @@ def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:
     if protocols == {AppProtocol.HTTP2}:
         return http_options(explicit_http_config=http2)
     idle = {"common_http_protocol_options": {"idle_timeout": duration(_IDLE_MS)}}
-    # Pass HTTP/2 through if any instance is known to speak it. Otherwise a single
-    # instance without a check or tag that shows its protocol would break the gRPC calls
-    # to all other instances.
+    # Pass HTTP/2 through if at least one instance is known to speak it. If all
+    # instances had to be known, a single instance whose checks and tags do not show its
+    # protocol would break the gRPC calls to all other instances.
     if caller.passes_http2 and protocols - {AppProtocol.HTTP}:
         return http_options(use_downstream_protocol_config=http1 | http2, **idle)
     if caller.has_opted_in:
@@ -234,7 +236,7 @@ def _envoy_balancing(
     algorithm: str, balancing: Balancing, caller: ClientContext
 ) -> Document:
     # Envoy enters panic mode when the healthy percentage is below its threshold. Our
-    # `panic_pct` also includes the threshold itself, hence the + 1.
+    # `panic_pct` also applies when the percentage equals it, hence the + 1.
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
     choices = _CHOICES.get(algorithm, 0)
@@ -338,10 +340,10 @@ def _last_resort_ejection(
         ),
     }
     # Envoy counts timeouts and external clients' stalled uploads as failed connections,
-    # so ejecting for failed connections can hit healthy instances. We turn that off
-    # where we can. With consistent hashing and backup priorities, a gateway keeps it,
-    # because calls would otherwise fail until a health check has found the dead
-    # instance.
+    # so ejecting for failed connections can hit healthy instances. We turn such
+    # ejections off where we can. A gateway with consistent hashing and backup
+    # priorities still needs them, because its calls would otherwise fail until a health
+    # check has found the dead instance.
     can_wait = caller.is_gateway and not _hashes_with_backups(policy, spans_zones)
     is_misleading = policy.timeout_ms or can_wait
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
@@ -352,7 +354,7 @@ def _last_resort_ejection(
 def _connection_checks() -> Document:
     """Return TCP health checks for Envoy.
 
-    Unlike calls, callers cannot make them fail.
+    An external client can make a call fail, but cannot make these checks fail.
     """
     times = dict.fromkeys(("timeout", "interval", "no_traffic_interval"), "2s")
     check = {"unhealthy_threshold": 2, "healthy_threshold": 1, "tcp_health_check": {}}
@@ -364,7 +366,8 @@ def _connection_checks() -> Document:
 def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
     """True if retries alone keep calls from failing while an instance is dead."""
     if _retries_answers(policy):
-        # The retry budget is too small for an instance's whole share of calls.
+        # A policy that retries on HTTP statuses gets no ``_FREE_RETRIES``. The retry
+        # budget alone is too small to retry all calls to a dead instance.
         return False
     rules, needed = retry_rules(policy), 3 if policy.failover else 2
     if rules and (rules.attempts < needed or _CONNECT_ERRORS.isdisjoint(rules.on)):

@@ -99,8 +99,8 @@ class Endpoints:
     async def priorities(self, cluster: str, caller: ClientContext) -> list[list[Part]]:
         """Return a cluster's instances grouped by priority, the preferred ones first.
 
-        The caller may still use older routes. If the current policy has no instance for
-        this cluster, fall back to the recent policies that had the cluster.
+        The xDS client may still use older routes. If the current policy has no instance
+        for this cluster, fall back to the recent policies that had the cluster.
         """
         name = service_in(cluster)
         present = self._catalog.policies.in_force(name)
@@ -110,7 +110,8 @@ class Endpoints:
             if (found := share_in_policy(cluster, policy))
         ]
         for policy, (route, share) in meanings or [(present, share_in_name(cluster))]:
-            # The client has already matched the route, so assume the route's headers.
+            # The client has already matched the call to this route, so assume that the
+            # call has the headers that the route requires.
             chosen = replace(policy, routes=(replace(route, match={}),))
             service = Callee(name, self._catalog.service(name), chosen)
             call = CallKind(_HasPort(), caller.zone, route.match)
@@ -184,11 +185,12 @@ class Endpoints:
     async def _backup(
         self, service: Callee, at: Destination, group: Group
     ) -> list[list[Part]]:
-        """Return a backup priority, taken from another share, for a very small share.
+        """Return a backup priority for a share with very few instances.
 
-        A retry cannot leave its cluster, so without a backup it would have no other
-        instance to go to. A share with two stable instances gets no backup, because
-        ejecting one of the two would make the client spill calls over to the backup.
+        The backup's instances come from another share. A retry cannot leave its
+        cluster, so without a backup it would have no other instance to go to. A share
+        with two stable instances gets no backup, because ejecting one of the two would
+        make the client spill calls over to the backup.
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
@@ -293,7 +295,7 @@ class Endpoints:
 
 
 def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
-    """Return the priorities for a destination's groups, none of them empty.
+    """Return the non-empty priorities for a destination's groups of instances.
 
     Clients get only healthy instances, so they cannot tell that a zone has lost
     capacity. We therefore use weights to send a part of that zone's calls to the other

@@ -60,8 +60,8 @@ class FormerPolicies(Listener):
         # This object knows all policy changes after this index.
         self._known_since = catalog.index
         self.allows_stable_names = catalog.rules.stable_cluster_names
-        # When a policy with routes last replaced other routes, by the event loop's
-        # clock.
+        # When the routes of a service were last replaced by new routes, by the event
+        # loop's clock.
         self.changed_s = float("-inf")
 
     def recent(self, service: str) -> list[FormerPolicy]:
@@ -70,14 +70,18 @@ class FormerPolicies(Listener):
         return [each for each in newest if each.is_recent]
 
     def all_recent(self) -> Iterator[FormerPolicy]:
-        """Yield the recent policies of all services. The consumer may pause."""
+        """Yield the recently replaced policies of all services.
+
+        It is safe to await between two items.
+        """
         for service in list(self._by_service):
             yield from self.recent(service)
 
     def in_force_at(self, service: str, index: int) -> FormerPolicy | None:
         """Return the former policy that was in force at ``index``.
 
-        Return None if those routes are still in force, or unknown to this replica.
+        Return None if that policy's routes are still in force, or if this replica does
+        not know the policy.
         """
         if index < self._known_since:
             return None

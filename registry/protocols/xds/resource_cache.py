@@ -390,7 +390,7 @@ def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
     if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
     if kind is ResourceType.LISTENER and is_remote(name):
-        # Strip the port. A local name needs no stripping, because it may contain a
-        # colon.
+        # Strip the port from a remote service's name. A local name needs no stripping,
+        # because local names may contain a colon.
         name = PORT.sub("", name)
     return "/" not in name and is_cluster_name(name)

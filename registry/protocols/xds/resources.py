@@ -18,27 +18,28 @@ TYPE_PREFIX = "type.googleapis.com/"
 # The name of the route configuration for all services. It cannot clash with a service,
 # because service names have no slash.
 ALL_ROUTES = "registry/all"
-# A key in ``node.metadata``: the Envoy wants stable cluster names (see ``subsets``). It
-# must opt in, because its own configuration may define clusters such as ``shop/0``,
-# which the routes would then no longer use.
+# A key in ``node.metadata``: the Envoy wants stable cluster names (see ``subsets``). An
+# Envoy must opt in, because its own configuration may define clusters such as
+# ``shop/0``, and routes with stable names would no longer use those clusters.
 STABLE_NAMES_KEY = "registry_stable_names"
 # A key in ``node.metadata``: wildcards and ALL_ROUTES also include the services of
 # other datacenters.
 REMOTE_SERVICES_KEY = "registry_remote_services"
 # A key in ``node.metadata``, used only over gRPC: this Envoy's configuration comes from
 # ``registry envoy-config``. Such an Envoy reports its calls, verifies https instances,
-# and retries as our library does. All other clients must keep getting the routes and
-# clusters of release 0.4.0.
+# and retries as our library does. All other clients must keep getting the same routes
+# and clusters as release 0.4.0 sent.
 OPT_IN_KEY = "registry_envoy_config"
 # A key in ``node.metadata``: the list of services to which this Envoy's wildcard is
 # limited. It is needed because Envoy cannot subscribe to clusters by name.
 SERVICES_KEY = "registry_services"
-# A key in ``node.metadata``: the header ``SPLIT_HEADER`` chooses the share of a traffic
-# split. Such an Envoy sets that header itself, and does not accept it from clients.
+# A key in ``node.metadata``: for this Envoy, the header ``SPLIT_HEADER`` chooses the
+# share of a traffic split. Such an Envoy sets that header itself, and does not accept
+# it from clients.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
 # A key in ``node.metadata``: a call that arrives by HTTP/2 may be forwarded by HTTP/2
-# to a port that serves gRPC. This is optional because it would break browsers'
-# requests: over HTTP/2, many such ports accept only gRPC.
+# to a port that serves gRPC. This is off by default because it could break browsers'
+# requests: many such ports accept only gRPC over HTTP/2.
 PASSES_HTTP2_KEY = "registry_passes_http2"
 # The name of Envoy's runtime layer that ``grpc.ejection_lease`` controls.
 EJECTION_LAYER = "registry/ejections"
@@ -133,7 +134,8 @@ class Resource:
     def document(self) -> Document:
         """The resource as a newly decoded dict.
 
-        If its last list is stored in several pieces, that list is a lazy iterator.
+        If the resource is stored in several pieces, the last list in the dict is a lazy
+        iterator.
         """
         first, *others = self.pieces
         document: Document = orjson.loads(first + END if others else first)

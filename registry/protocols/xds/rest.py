@@ -4,8 +4,9 @@ A request waits until something changes. If nothing does, it gets 304, which Env
 treats as "nothing new".
 
 Envoy asks for clusters and for routes in separate requests, possibly to different
-replicas. It responds with 503 while a route names a cluster that it does not have. No
-replica knows which resources an Envoy has, so we use delays to enforce this order:
+replicas. While a route names a cluster that Envoy does not have, Envoy fails the
+route's calls with 503. No replica knows which resources an Envoy has, so we use delays
+to enforce this order:
 
     new clusters at once -> routes after a delay -> removal of the former clusters
 """
@@ -68,7 +69,8 @@ _PATHS = {
     f"{PREFIX}discovery:endpoints": ResourceType.ENDPOINTS,
     f"{PREFIX}discovery:routes": ResourceType.ROUTE,
 }
-# The rule names no services, because they are in the body. The handler checks them.
+# This access rule names no services, because the names are in the request's body. The
+# handler checks the permissions for them.
 _RULE = Rule(Permission.DISCOVER, is_routine=True)
 _TOO_LARGE = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
 _NO_REASON = "unknown: Envoy gives none over REST; see its log"
@@ -129,8 +131,8 @@ class RestDiscovery:
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
-            # Take the response now, before the delay. Routes that change during the
-            # delay would need a delay of their own.
+            # Capture the response before the delay begins. If the routes change during
+            # the delay, those newer routes need a delay of their own.
             version, pieces = answer.version, answer.pieces
             is_new = version not in (asked.version, unwanted)
             if is_new and kind is ResourceType.ROUTE and asked.version and held_s:
@@ -155,9 +157,10 @@ class RestDiscovery:
     def _note(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> None:
-        # An Envoy that got all clusters asks for the endpoints of each cluster,
-        # possibly at other replicas. Such requests do not show which services it calls.
-        # We recognize them by their timeout, which we wrote into the Envoy's clusters.
+        # An Envoy that subscribes to all clusters asks for the endpoints of each
+        # cluster, possibly at other replicas. Such requests do not show which services
+        # the Envoy calls. We recognize these requests by their timeout, which we set in
+        # the clusters that we sent to the Envoy.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy
@@ -186,7 +189,7 @@ class RestDiscovery:
         Return False if the request's deadline ``until_s`` comes first.
         """
         loop = asyncio.get_running_loop()
-        # Loop, because another change ends a wait early.
+        # Wait in a loop, because a further change ends ``_wait`` early.
         while (left_s := due_s - loop.time()) > 0:
             now_s = self._context.clock.now_s()
             if now_s >= until_s:
@@ -245,7 +248,10 @@ class RestDiscovery:
             self._held -= 1
 
     def _check_leader(self) -> None:
-        """Without a leader, wake all requests so that they try other replicas."""
+        """If this replica has no leader, wake all waiting requests.
+
+        Their clients can then try other replicas.
+        """
         self._timer = None
         if not self._context.discovery.is_fresh():
             self._answers.wake_all()

@@ -56,7 +56,7 @@ _MAX_GRPC_ATTEMPTS = 5
 # one that it has not tried yet. The number is high because with ``least_connections``,
 # a dead instance has the fewest open calls and wins nearly every time.
 _MAX_DRAWS = 1_000
-# Envoy gets one more attempt than our library. It chooses the priority (zone) before
+# Envoy gets one more attempt than our library. Envoy chooses the priority (zone) before
 # the instance, so it may try a zone's only instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
 # With consistent hashing, a retry never moves to another priority. A call therefore
@@ -252,9 +252,10 @@ def _wider_search(policy: Policy) -> Document:
         "envoy.retry_priorities.previous_priorities",
         "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
         # `update_frequency` is the number of attempts before Envoy moves to the next
-        # priority. With a failover, 2 makes a retry try our own instances once more
-        # first. Without a failover we use 1, because with 2, Envoy would stay in the
-        # same priority even if an ejection has left that priority empty.
+        # priority. With a failover we use 2, so that the first retry still goes to the
+        # service's own instances. Without a failover we use 1, because with 2, Envoy
+        # would stay in the same priority even if an ejection has left that priority
+        # empty.
         update_frequency=2 if policy.failover else 1,
     )
     return {"host_selection_retry_max_attempts": _MAX_DRAWS, "retry_priority": priority}

@@ -61,7 +61,7 @@ def is_cluster_name(name: str) -> bool:
 
 
 def is_subset(cluster: str) -> bool:
-    """Return False for the cluster of a whole service."""
+    """Return True if a cluster covers a subset instead of a whole service."""
     return "/" in cluster
 
 
@@ -145,7 +145,8 @@ def _word(subset: Subset) -> str:
 
 def _subset(word: str) -> Subset:
     if word.startswith("="):
-        # A client may send any word. One that cannot be decoded is read as a version.
+        # A client may send any text as a subset. Text that cannot be decoded is read as
+        # a version.
         with suppress(ValueError, msgspec.DecodeError, RecursionError):
             return msgspec.json.decode(urlsafe_b64decode(word[1:]), type=Subset)
     return _ALL if word == "*" else Subset(version=unquote(word))

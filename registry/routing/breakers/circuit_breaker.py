@@ -45,13 +45,14 @@ from registry.state.catalog.commands import Counts
 from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 
-# The leader waits this much longer for a round of trial calls to end. A replica may
-# apply the log entry that begins the round late, and the report of the round's last
-# call takes time too.
+# The leader waits this much beyond the nominal end of a round of trial calls. A replica
+# may be late in applying the log entry that begins the round, and the report of the
+# round's last call takes time too.
 LATE_S = 1.0
-# A half-open breaker closes after this many rounds in a row without a trial call. The
-# callers apparently do not use picks, and so will never make a trial call. After an
-# instance's first ejection, a single unused round is enough, as most faults are short.
+# A half-open breaker closes after this many rounds in a row without a trial call. In
+# that case the callers apparently do not use picks, and so will never make a trial
+# call. After an instance's first ejection, a single unused round is enough, as most
+# faults are short.
 UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
@@ -114,8 +115,8 @@ class CircuitBreaker:
         self._record = record
         self._restart(now_s)
         # The breaker's epoch (the log position of its last transition) when this object
-        # was created. An earlier leader may have received calls of this epoch that this
-        # object never saw.
+        # was created. An earlier leader may have received reports for this epoch that
+        # this object never saw.
         self._first_epoch = self.epoch
         # The number of consecutive rounds of trial calls in which no call was made, not
         # counting the current round.
@@ -265,11 +266,12 @@ class CircuitBreaker:
         peers: Peers = tuple,
         lead: Lead | None = None,
     ) -> Step | None:
-        """Return the transition to propose now. ``random``: uniform in [0, 1).
+        """Return the transition to propose now, if any.
 
-        With ``needs_trial``, rounds without a trial call lead to another round instead
-        of closing the breaker. ``peers`` returns the other instances to compare with.
-        ``lead`` is set only if the instance is its service's elected leader; see
+        ``random`` returns a uniform number in [0, 1). If ``needs_trial`` is True, a
+        round in which no trial call was made leads to another round, instead of closing
+        the breaker. ``peers`` returns the other instances to compare with. ``lead`` is
+        set only if the instance is its service's elected leader; see
         ``selection.outliers``.
         """
         if self.state is CLOSED:
@@ -289,9 +291,9 @@ class CircuitBreaker:
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
             if before is CLOSED and now_s >= self._probation_ends_s:
-                # The time that the breaker has stayed closed forgives earlier
-                # ejections. Count it only until the failures began, as the instance has
-                # not worked since.
+                # Earlier ejections are forgiven according to how long the breaker has
+                # stayed closed. Count that time only until the failures began, as the
+                # instance has not worked since.
                 window = self._window
                 began_s = window.row_began_s if window.consecutive else now_s
                 closed_s = max(began_s, now_s - REPORTED_S) - self._since_s
@@ -391,7 +393,7 @@ class CircuitBreaker:
     def _trial_result(self) -> tuple[Event, str] | None:
         """Return the event and cause if the trial calls have passed or failed.
 
-        Returns None while the result is still open.
+        Returns None while the result is undecided.
         """
         trial, settings = self._trial, self._settings
         if self.state is not HALF_OPEN:

@@ -36,7 +36,7 @@ from registry.state.catalog.records import key_of
 from registry.support.names.addresses import host_port, split_host_port
 from registry.support.names.parts import Part
 
-# How many times an operator's order (open, close or reset) is tried if the breaker
+# How many times an operator's command (open, close or reset) is tried if the breaker
 # keeps changing concurrently.
 TRIES = 4
 
@@ -71,7 +71,10 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class BreakerWanted:
-    """A query for breakers: filters, and a page of ``limit`` after key ``after``."""
+    """A query for breakers: filters, and the page to return.
+
+    The page has at most ``limit`` breakers, and begins after the key ``after``.
+    """
 
     # List only the breakers of this service; if empty, those of all services.
     service: str = ""

@@ -1,8 +1,10 @@
 """The leader's outlier detection: opens and closes breakers from reported calls.
 
-    Outcomes (log) -> heard -> the instance's breaker -> Step -> SetBreaker (log)
-    health checks -> passed ------^   ^                              |
-                                      '----- _follow <- changed <----'
+Reported calls arrive from the log as ``Outcomes`` (``heard``), and passed health checks
+arrive through ``passed``. Both go to the instance's breaker, which decides on a
+transition (a ``Step``). The leader writes that transition to the log as ``SetBreaker``.
+When the catalog has applied it, ``changed`` and ``_follow`` update the leader's
+breaker.
 
 The catalog's record is the only state of a breaker. The leader's `CircuitBreaker`
 tracks that record, whether this leader, an earlier leader or an operator changed it. A
@@ -324,9 +326,9 @@ class _Leadership:
             await wait_for_event(self._wake, left_s)
 
     async def _read_updates(self) -> None:
-        # A report counts only if it names the breaker's latest transition (its epoch).
-        # So apply the catalog's changes first, and again after each command, as other
-        # tasks may have run meanwhile.
+        # A report counts only if it has the breaker's current epoch, which identifies
+        # the latest transition. So apply the catalog's changes before reading reports.
+        # Apply them again after each command, as other tasks may have run meanwhile.
         await self._follow_changed()
         while self._heard:
             async for item in self._lane.paced(self._heard.popleft().items):
@@ -450,8 +452,9 @@ class _Leadership:
             return
         due_s, window = judged.breaker.due_s(), judged.breaker.window
         if window.consecutive and now_s < window.row_began_s + REPORTED_S:
-            # A service's elected leader is judged only ``REPORTED_S`` after its streak
-            # of failures began.
+            # Evaluate the breaker again ``REPORTED_S`` after the streak of failures
+            # began. An instance that is its service's elected leader is not judged
+            # before then.
             due_s = min(due_s or math.inf, window.row_began_s + REPORTED_S)
         if due_s is not None:
             self._due.put(key, due_s)

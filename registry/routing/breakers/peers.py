@@ -78,9 +78,10 @@ class PeerFinder:
         )
         self._found: dict[str, dict[Key, _Found]] = {}
         # The latest calls of each caller to each instance. The key is the instance, its
-        # registration's generation, its breaker's epoch and the caller. Replicas stop
-        # sending successes after a new registration or a breaker transition, so
-        # failures from before those must not count.
+        # registration's generation, its breaker's epoch and the caller. After a new
+        # registration or a breaker transition, replicas stop sending successes. Earlier
+        # failures must then no longer count, which is why the key includes the
+        # generation and the epoch.
         self._latest: Cache[tuple[Key, int, int, str], SlidingWindow] = Cache(
             MAX_PAIRS, unit_bytes=0
         )
@@ -117,9 +118,9 @@ class PeerFinder:
             self._found[key[0]] = dict(self._find(key[0], policy, now_s))
         found, callers = self._found[key[0]], window.reporters_with(SOUND_SHARE)
         own = _weight(suspect.registration, ordinary_split(policy.routes)) or 1
-        # For each instance, estimate how many calls it gets for each call to the
-        # suspected instance. If only one caller fails, assume that it calls only its
-        # own zone.
+        # For each instance, estimate its load relative to that of the suspected
+        # instance. If only one caller fails, assume that this caller calls only its own
+        # zone.
         loads = {
             other: min(1.0, weight / own)
             for other, (one, weight, _) in found.items()
@@ -146,10 +147,10 @@ class PeerFinder:
     def _as_seen_by(
         self, callers: list[str], one: Instance, peer: Peer, now_s: float
     ) -> Peer:
-        """Return the peer as failing if all these callers fail there, else as it is.
+        """Return the peer marked as failing if all these callers also fail at it.
 
-        This is rule 1 of the module's docstring. It holds even while the peer gets no
-        calls.
+        Otherwise return the peer unchanged. This is rule 1 of the module's docstring.
+        It holds even while the peer gets no calls.
         """
         place = key_of(one.registration), one.registration.generation, one.epoch
         each = [
@@ -203,8 +204,8 @@ def _can_get_calls(one: Registration, policy: Policy) -> bool:
     """True if the policy can route calls to an instance.
 
     If the policy has a failover, this is true even of an instance that no route uses.
-    In the comparison, that instance represents the failover services, which would take
-    over the calls after an ejection.
+    In the comparison of peers, such an instance represents the failover services, which
+    would take over the calls after an ejection.
     """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True

@@ -1,4 +1,4 @@
-"""Finds lookups that get nothing in a failover, as no stand-in has their tags."""
+"""Finds lookups that get no instance in a failover, as no stand-in has the tags."""
 
 from collections import defaultdict
 from collections.abc import Iterable

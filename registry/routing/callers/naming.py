@@ -11,7 +11,10 @@ Client = tuple[str, str, str]
 
 
 class Naming:
-    """Names the callers of one batch of lookups, and caches each address's services."""
+    """Finds names for the callers in one batch of lookups.
+
+    It caches which services are registered at each address.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -26,8 +29,9 @@ class Naming:
         if said or token:
             return service, ITSELF if said else TOKEN, (said or token)[:MAX_NAME_LENGTH]
         if is_direct:
-            # Name the caller after the only service on its host. Ignore the called
-            # service, so that the caller keeps its name when that service goes down.
+            # If the caller's host runs exactly one service besides the called one, name
+            # the caller after that service. The called service is ignored so that the
+            # caller keeps its name when the called service goes down.
             others = [name for name in self.services_on(address)[:3] if name != service]
             if len(others) == 1:
                 return service, SERVICE, others[0]

@@ -1,10 +1,11 @@
 """Records which callers use a protocol that cannot follow policies (schema 12).
 
 The catalog stores a list of the *ways* in which each caller looks up a service, and
-never removes one. But a caller may switch to our own library. So its protocol is stored
-in that list as a *stamp* with the time period of its last use, as in
-``consul@1965695``, and a stamp of a later period replaces it. Responses leave these
-stamps out of ``ways``.
+never removes a way from that list. But a caller may switch to our own library, so its
+protocol must be able to expire. The protocol is therefore stored in the list as a
+*stamp*, which includes the time period of its last use, as in ``consul@1965695``. A
+stamp of a later period replaces the earlier stamp. Responses leave these stamps out of
+``ways``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -45,7 +46,7 @@ def ignores_policies(catalog: Catalog, name: str) -> bool:
 
 
 def may_use_eureka(catalog: Catalog) -> bool:
-    """True if some Eureka client fetches all services, or that cannot be ruled out."""
+    """True if an Eureka client fetches all services, or if we cannot tell."""
     callers = catalog.callers
     keys = callers.of_service.get(EVERYTHING, ())
     is_full = callers.is_full(EVERYTHING) or len(callers) >= callers.limits.dependencies

@@ -1,7 +1,7 @@
 """Writes this replica's lookups to the Raft log; see ``catalog.outages``.
 
-    each second   new callers, lookups that found no instance, and the first such
-                  *miss* of an outage
+    each second   new callers, lookups that found no instance (*misses*), and the
+                  first miss of each outage
     each round    callers that became or stopped being steady, the last lookup times
                   of infrequent callers, and the pulse
 
@@ -59,26 +59,28 @@ from registry.wire.fields import ANY_NAME
 
 EACH_S = 1.0
 ROUND_S = 10.0
-# Each lookup lengthens the pause before the next report by this time, up to the end of
-# the round. Repeated lookups in a pause merge into one, which keeps the reporter below
-# 1 % of the CPU.
+# Each lookup lengthens the pause before the next report by this time, but the pause
+# never extends beyond the round. Identical lookups during a pause merge into one, which
+# keeps the reporter below 1 % of the CPU.
 PAUSE_PER_LOOKUP_S = 0.000_5
-# The total time that one report may pause.
+# The total time that one call of ``report`` may sleep between its steps.
 RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
 # An open watch of an empty service counts as a miss only after this time. Tools that
 # watch all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
-# Empty lookups of one service count as a single lookup if they are within this time.
+# Lookups that find no instance of a service count as a single lookup if they all happen
+# within this time.
 LOOKS_APART_S = 5.0
-# A replica confirms its continuously active callers with a timestamp (its pulse), which
-# can lag by two rounds. If the pulse is older than this, the replica has stopped.
+# A replica confirms that its continuously active callers are still active by writing
+# one timestamp, its *pulse*. The pulse can lag by two reporting rounds. If the pulse is
+# older than this, the replica has stopped.
 PULSE_LAG_MS = 23_000
 # A caller's last lookup time is not written again while the stored time is more recent
 # than this.
 RECENT_MS = 10_000
-# While callers keep finding no instance of a service, that is written to the log this
-# often.
+# While callers keep finding no instance of a service, their misses are written to the
+# log at this interval.
 MISS_EACH_S = 600.0
 # When a limit on stored callers is reached, a caller that has been silent for this long
 # is dropped to make room for a new caller.
@@ -124,8 +126,8 @@ class CallerReporter:
         self._due: dict[DependencyKey, None] = {}
         # Maps a service to the log index at its last lookup that found no instance.
         self._missed: dict[ServiceName, int] = {}
-        # Like ``_missed``, but for empty lookups that make the service count as down
-        # only if they are repeated.
+        # Like ``_missed``, but for the kind of lookup that must find no instance
+        # repeatedly before the service counts as down.
         self._looked: dict[ServiceName, int] = {}
         # The time and the log index of each report in the last LOOKS_APART_S.
         # ``_settled_index`` is the log index of the newest report that is older than
@@ -139,12 +141,13 @@ class CallerReporter:
         # Maps each watched service that lists no instance to the time when that was
         # first noticed.
         self._watched_s: dict[str, float] = {}
-        # The log indexes at which the open watches were last scanned. The first of
+        # The log index at each of the latest scans of the open watches. The oldest of
         # these scans was WATCH_GRACE_S ago.
         looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
         self._watch_indexes = deque([0] * looks, maxlen=looks)
-        # An empty lookup renews its service's outage only if the outage was last
-        # renewed at or before this log index. The index advances every MISS_EACH_S.
+        # A lookup that finds no instance renews its service's outage only if the outage
+        # was last renewed at or before this log index. The index advances every
+        # MISS_EACH_S.
         self._renewal_index = 0
 
     def counters(self) -> dict[str, float]:
@@ -225,8 +228,8 @@ class CallerReporter:
                 if outage and way == WATCH:
                     began_by = self._watch_indexes[0]
                     outage = missed_outage(self._catalog, service, began_by)
-                # If the service has lost its last instance, any lookup keeps its outage
-                # from expiring, even a lookup that is marked FOUND.
+                # If the service has lost its last instance, any lookup keeps the
+                # service's outage from expiring, even a lookup that is marked FOUND.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
                 ):
@@ -242,9 +245,9 @@ class CallerReporter:
     ) -> None:
         """Record a lookup that found no instance.
 
-        It counts as a miss at once if the outage is already known, or if it is a watch
-        that has stayed open. Other lookups go to the catalog, which counts them until
-        there are enough for a miss.
+        The lookup counts as a miss at once if the outage is already known, or if the
+        lookup is a watch that has stayed open. Other lookups are sent to the catalog,
+        which records a miss once it has counted enough of them.
         """
         is_known = outage.was_missed or outage.reason is Reason.ENDED
         watched_s = self._watches_s - self._watched_s.get(name, inf)
@@ -284,8 +287,8 @@ class CallerReporter:
 
     async def _end_round(self) -> None:
         callers = self._catalog.callers
-        # Track the callers that the catalog shows as steady at this replica, as the
-        # replica may have marked them before a restart.
+        # Also track the callers that the catalog marks as steady at this replica. The
+        # replica may have set those marks before a restart, and forgotten the callers.
         async for part in self._spreader.steps(self._steady()):
             for key in part:
                 if key not in self._seen and (stored := callers.entries.get(key)):
@@ -337,10 +340,11 @@ class CallerReporter:
         return state is ServiceState.UNKNOWN and name != EVERYTHING
 
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
-        """Write the due callers, in at most ``commands`` commands.
+        """Write the callers that are due, in at most ``commands`` commands.
 
-        The pulse goes into the last command. Written earlier, it would still cover
-        callers that have stopped, and so would keep their old time.
+        The pulse goes into the last command. An earlier pulse would also apply to
+        callers that have stopped but are still marked as steady, and would wrongly
+        confirm that they are active.
         """
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()
@@ -392,7 +396,7 @@ class CallerReporter:
                 del self._due[key]
                 seen, stored = self._seen[key], callers.entries.get(key)
                 if stored is not None and not self._differs(stored, seen):
-                    continue  # Another replica has written it meanwhile.
+                    continue  # Another replica has written this caller meanwhile.
                 is_unknown = self._is_unknown(key[0])
                 if stored is None and not callers.has_room(key, is_unknown=is_unknown):
                     limit, rivals = self._rivals(key[0], is_unknown=is_unknown)
@@ -416,9 +420,10 @@ class CallerReporter:
     def _rivals(
         self, service: str, *, is_unknown: bool
     ) -> tuple[object, Iterable[DependencyKey]]:
-        """Find the limit that keeps a new caller out.
+        """Find the limit that prevents a new caller from being stored.
 
-        Return an id for that limit, and the stored callers that count towards it.
+        Return an id for that limit, and the stored callers that count towards the
+        limit.
         """
         callers = self._catalog.callers
         if callers.is_full(service):
@@ -431,7 +436,7 @@ class CallerReporter:
         return stored is not None and self._taken_ms - callers.seen_ms(stored) > IDLE_MS
 
     def _give_up(self, key: DependencyKey) -> None:
-        """Drop a caller that has no room, and count it among the service's OTHERS."""
+        """Drop a caller that exceeds a limit, and count it under OTHERS instead."""
         seen = self._seen.pop(key)
         if key[1] != OTHERS:
             self._lookups.dropped += 1

@@ -1,9 +1,10 @@
 """Spreads periodic background work over time, by sleeping between its steps.
 
-The pacer keeps each iteration of the event loop short, but lets a long job run in every
-iteration. If replicas share a CPU core, requests then queue behind that job. So the job
-sleeps between its steps. It has a total allowance for sleeping, and the sleeps get
-shorter as that runs out, so the job is never delayed by more than the allowance.
+The pacer, which schedules long jobs, keeps each iteration of the event loop short, but
+lets a long job run in every iteration. If replicas share a CPU core, requests then
+queue behind that job. So the job sleeps between its steps. It has a total allowance for
+sleeping, and the sleeps get shorter as that runs out, so the job is never delayed by
+more than the allowance.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -15,7 +16,8 @@ from registry.limits.budgets.pacer import Lane
 STEP, REST_S = 200, 0.01
 # A command counts as this many steps of work, as all replicas must write and apply it.
 COMMAND_STEPS = 10
-# The sleep after a step takes at most this share of the remaining allowance.
+# The sleep after a step takes at most this share of the job's remaining time for
+# sleeping (``allowance_s``).
 MAX_SHARE = 0.02
 
 Sleep = Callable[[float], Awaitable[object]]

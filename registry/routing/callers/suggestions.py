@@ -25,7 +25,7 @@ _Key = tuple[Hashable, str]
 
 
 class Suggestions:
-    """Runs the searches and caches their results, for all requests of a replica."""
+    """Searches for similar service names, and caches the results for all requests."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._catalog = context.catalog

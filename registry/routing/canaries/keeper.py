@@ -88,15 +88,17 @@ class SplitKeeper:
         catalog = self._catalog
         if catalog.policies.in_force(name).failover:
             found = taker(destinations_in(catalog, callee_in(catalog, name)))
-            # A service whose calls reach no instance at all also counts as failed over,
-            # as its failover takes the calls as soon as it has an instance.
+            # A service whose calls reach no instance at all also counts as failed over:
+            # its failover service will take the calls as soon as that service has an
+            # instance.
             if found is None or found.name != name:
                 return True
         return catalog.failovers.get(name) is not None
 
     def _plan(self, name: ServiceName) -> Plan | None:
         if self._is_failed_over(name):
-            # The other datacenter may still run a version that is retired here.
+            # Leave the split unchanged during a failover, as the other datacenter may
+            # still run a version that is retired here.
             self._needless_since_s.pop(name, None)
             return None
         try:

@@ -44,7 +44,10 @@ MAX_NAMED = 10
 
 
 class Plan(NamedTuple):
-    """The policy and the release to store. None means the defaults, or no release."""
+    """The policy and the release to store.
+
+    A policy of None means the defaults. A release of None means no release.
+    """
 
     policy: Policy | None
     release: Release | None
@@ -74,8 +77,8 @@ class Planner:
             )
         self._name, self._policy, self._release = name, policy, release
         self._conditions, self._pcts = split
-        # Maps each version to the total weight of its healthy instances, which may be
-        # 0.
+        # Maps each version to the total weight of its healthy instances. That total may
+        # be 0.
         weights: dict[str, float] = defaultdict(float)
         for one in view.every() if view else ():
             if is_in(one.registration, self._conditions):
@@ -266,7 +269,7 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """Return the canary of another running release, which is then retired.
+        """Return the canary of another running release, so that it gets retired.
 
         Raises CanaryRefused if that canary still has an instance.
         """
@@ -296,7 +299,8 @@ class Planner:
     def _has_others_in_use(self, canary: str) -> bool:
         """False if the split's other shares name only versions without instances.
 
-        That suggests a typo, such as `V1` for `v1`, which must not retire any version.
+        Such a split probably has a typo, such as `V1` for `v1`. A typo must not cause a
+        version to be retired.
         """
         in_use = {version for version, pct in self._pcts.items() if pct} - {canary}
         return not in_use or not in_use.isdisjoint(self._weights)
@@ -328,7 +332,7 @@ class Planner:
         # Also keep the retired versions that have no instance now, as a version that
         # keeps crashing may come back.
         gone = sorted(retired - {*present}, key=lambda v: (v != release.version, v))
-        # Put a version that was just rolled back last, so that it gets calls only if no
+        # If a version was just rolled back, put it last. It then gets calls only if no
         # other retired version can take them.
         named = sorted((present + gone)[:room], key=lambda v: v == release.version)
         pcts = pcts | dict.fromkeys([*named, ANY], 0.0)

@@ -23,7 +23,7 @@ MAX_ENDED = 10_000
 # tombstones. Indexing that many takes some milliseconds.
 MAX_AT_ONCE = 2_000
 
-# The address that was called, and the version there.
+# The address that was called, and the version of the instance at that address.
 Called = tuple[Key, str]
 
 

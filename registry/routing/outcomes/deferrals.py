@@ -1,7 +1,8 @@
 """Lets callers delay their reports of successes while a replica is busy.
 
-    response to a report has defer_ms -> the caller may hold fast successes that long
-    a failure is in the log -> event "report" -> the caller sends them, stops deferring
+If the response to a report has ``defer_ms``, the caller may delay reporting its fast
+successes for that long (a *deferral*). When a failure appears in the log, the caller
+gets the event "report". It then sends the delayed successes, and stops deferring.
 
 Breakers and alerts assume that if no successes are reported, there were none. Three
 rules keep that assumption true:
@@ -32,12 +33,12 @@ from registry.state.catalog.machine import Listener
 from registry.state.catalog.policies.policy import WindowType
 from registry.support.bounded_map import BoundedMap
 
-# A replica counts as busy if it gets reports on at least this many instances per
-# second, on average over PERIOD_S.
+# A replica counts as busy if the reports that it gets cover at least this many
+# instances per second, on average over PERIOD_S.
 BUSY_PER_S = 200.0
-# After a failure, the callers of that service may not defer reports for this long. A
-# replica measures its load for the same time before it allows deferrals, so even a
-# replica that has just started knows of all failures in this time.
+# After a failed call to a service, its callers may not defer reports for this long. A
+# replica also measures its load for this long before it allows deferrals. So even a
+# replica that has just started knows of all failures within the last PERIOD_S.
 PERIOD_S = 30.0
 MAX_FAILING = 50_000
 
@@ -50,14 +51,18 @@ class Deferrals(Listener):
         self._now_s = context.clock.now_s
         self.busy_per_s = BUSY_PER_S
         self._failed_s = BoundedMap[str, float](MAX_FAILING)
-        # The services that have just begun to fail, so that their deferrals must end.
-        # The broadcast to watch streams sends that event, and removes the entries.
+        # The services that have just begun to fail, whose callers must stop deferring
+        # reports. The broadcast tells those callers through their watch streams, and
+        # removes the entries.
         self.ended = BoundedMap[str, None](MAX_FAILING)
         self.restored()
         context.listen(self)
 
     def restored(self) -> None:
-        """Allow no deferrals for PERIOD_S, as a snapshot may skip failures."""
+        """Let no caller defer its reports during the next PERIOD_S.
+
+        A replica that restores a snapshot may have missed reports of failures.
+        """
         self._since_s, self._load, self.is_busy = self._now_s(), 0.0, False
 
     def heard(self, position: int, command: Outcomes) -> None:
@@ -66,18 +71,19 @@ class Deferrals(Listener):
                 self._fail(item.key[0])
 
     def counted(self, command: NoteTraffic) -> None:
-        """Note the failures in the traffic metrics.
+        """Note the failures in a ``NoteTraffic`` command.
 
-        These arrive later than ``Outcomes``, but also cover the calls that no breaker
-        judges.
+        These commands arrive later than ``Outcomes``, but also cover the calls that no
+        breaker judges.
         """
         for counts in command.items:
             if counts.errors or counts.hung or counts.overdue or counts.waiting:
                 self._fail(counts.key[0])
 
     def _fail(self, service: str) -> None:
-        # End the deferrals even if the last failure was slightly less than PERIOD_S
-        # ago, as another replica may already have allowed them again.
+        # Tell callers to stop deferring their reports, even if the previous failure was
+        # slightly less than PERIOD_S ago. Another replica may already have allowed them
+        # to defer again.
         if self._calm_s(service) > PERIOD_S - SUCCESS_S:
             self.ended.put(service, None)
         self._failed_s.put(service, self._now_s())

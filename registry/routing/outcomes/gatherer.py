@@ -1,12 +1,14 @@
-"""Sends the outcomes of calls to the leader through the log; ends the leases of picks.
+"""Sends call outcomes to the leader through the log, and ends the leases of picks.
 
-    reports -> add -> pending --(a failure, or breaker not closed)--> Outcomes (log)
-    Outcomes of other replicas -> heard -> reports for our own picks -> add
+``add`` buffers the outcome of each reported call. If a call has failed, or the
+instance's breaker is not closed, the buffered outcomes are written to the log as an
+``Outcomes`` command. ``heard`` reads the commands of other replicas, which may contain
+forwarded reports on this replica's picks. Those reports go to ``add`` too.
 
-While all calls pass, nothing is written. One command is in flight at a time, the next
-command follows a quarter of a second later at the earliest, and idle tasks do not wake
-up. Outcomes are sent again only if the log has certainly not accepted them, because a
-failure that counts twice could eject a good instance.
+While all calls succeed, nothing is written. One command is in flight at a time, the
+next command follows a quarter of a second later at the earliest, and idle tasks do not
+wake up. Outcomes are sent again only if the log has certainly not accepted them,
+because a failure that counts twice could eject a good instance.
 """
 
 import asyncio
@@ -38,8 +40,8 @@ from registry.state.catalog.records import key_of
 
 SEND_EACH_S = 0.25
 # How long to wait beyond a proposal's deadline. This lets the Raft layer report its own
-# timeout first: unlike a timeout here, its error can say whether the command may be in
-# the log.
+# timeout first. Unlike a timeout in this module, Raft's error can say whether the
+# command may be in the log.
 GRACE_S = 0.5
 # The pause before a retry, after a command that did not reach the log.
 RETRY_S = 1.0
@@ -197,7 +199,9 @@ class OutcomeGatherer(Listener):
     def changed(self, keys: list[Key]) -> None:
         self.settle()
         if not self._pending.instances and not self._skips:
-            return  # The usual case. This runs for each registration.
+            # This shortcut for the usual case matters, as this method runs for each
+            # registration.
+            return
         for key in keys:
             if key in self._pending or key in self._skips:
                 self._changed.add(key)

@@ -1,16 +1,17 @@
-"""Buffers reported calls, in bounded memory. Each call is logged at most once.
-
-    all windows --a failure, or the breaker is not closed--> due --take--> Batch --> log
-        ^------------------ give_back: it is certain that the log has not taken it ---'
+"""Buffers reported calls in bounded memory, to write each to the log at most once.
 
 Each instance has a window of buckets, with one tally for each reporter:
 
     older  [ bucket | bucket | ... | bucket ]  newest
 
-While all calls pass, nothing needs to be sent: old buckets are dropped and the log gets
-no write. After a failure the whole window is sent, since the leader needs the successes
-for its rates. For the rest of the window successes are sent too, but are batched for up
-to ``SUCCESS_WAIT_S``.
+A window becomes *due* when a call fails, or while the instance's breaker is not closed.
+``take`` moves due windows into a ``Batch`` for the log. If the log has certainly not
+accepted that batch, ``give_back`` returns the calls to their windows.
+
+While all calls succeed, nothing needs to be sent: old buckets are dropped and the log
+gets no write. After a failure the whole window is sent, since the leader needs the
+successes for its rates. While the failure is in the window, later successes are sent
+too, but are batched for up to ``SUCCESS_WAIT_S``.
 """
 
 import math
@@ -27,8 +28,8 @@ from registry.state.catalog.policies.policy import Window, WindowType
 MAX_INSTANCES = 100_000
 # The most tallies in all windows together. Each takes some hundred bytes.
 MAX_TALLIES = 400_000
-# The most reports that wait to be forwarded to the replicas that picked. Beyond that,
-# the oldest is dropped.
+# The most reports that wait to be forwarded to the replica that made their pick. Beyond
+# this limit, the oldest report is dropped.
 MAX_PICKS = 10_000
 # The most reporters that one window counts by name. All further reporters count
 # together as OTHERS. The limit is doubled for reporters whose calls fail, so that a
@@ -46,8 +47,8 @@ BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
 # Successes that were reported at least this long ago are marked as old, and do not end
-# a streak of failures at the leader. A call takes longer than this to become overdue,
-# so the successes from before it began count as old.
+# a streak of failures at the leader. A hanging call takes longer than this to be
+# reported as overdue, so by then the successes from before that call count as old.
 OLD_S = 4.0
 
 _NEVER_S = -math.inf
@@ -115,7 +116,10 @@ class PendingWindow:
         return self.epoch == epoch and is_same
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> int:
-        """Count calls that have just ended. Return the change in the tally count."""
+        """Count calls that have just ended.
+
+        Return the change in the number of tallies that this window holds.
+        """
         count, added = calls(counts), 0
         bucket = self._buckets[-1] if self._buckets else None
         if bucket is None or _is_over(bucket, self.window, now_s):
@@ -166,7 +170,11 @@ class PendingWindow:
         self._failing.clear()
 
     def note_failure(self, now_s: float) -> None:
-        """Note a failure. While it is in the sliding window, successes are sent too."""
+        """Note a failed call.
+
+        While the failure is in the sliding window, successful calls are sent to the
+        leader too.
+        """
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
@@ -355,9 +363,10 @@ class PendingOutcomes:
             self._make_room()
 
     def failed_elsewhere(self, key: Key, epoch: int, now_s: float) -> None:
-        """Make an instance's successes due, as another replica has reported failures.
+        """Schedule an instance's successes for sending, as it has failed elsewhere.
 
-        The leader needs both to calculate the instance's failure rate.
+        Another replica has reported failures. The leader needs both the failures and
+        the successes to calculate the instance's failure rate.
         """
         pending = self._windows.get(key)
         if pending is None or pending.epoch != epoch:

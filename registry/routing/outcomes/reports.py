@@ -110,7 +110,7 @@ class Report(Struct, frozen=True, gc=False):
     service: str = ""
     # A service_id, or ``host:port``.
     instance: str = ""
-    # A CallOutcome; empty if the counts are given.
+    # A CallOutcome; empty if the report gives counts of several calls instead.
     outcome: str = ""
     status: int = 0
     latency_ms: float = 0.0
@@ -146,7 +146,7 @@ class Report(Struct, frozen=True, gc=False):
     longest_ms: float = 0.0
     # The status of one of the ``error`` calls.
     failed_with: int = 0
-    # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
+    # How many of the ``error``, ``timeout`` and ``hung`` calls breakers must ignore.
     excused: int = 0
     # The calls ended within this many ms before the report. 0 means that they have just
     # ended.
@@ -271,8 +271,9 @@ class Reports(Listener):
             others = frozenset(one.node_id for one in replicas) - {view.node_id}
         defer_ms = self._defer_ms(reports) if may_defer else {}
         for report in reports:
-            # If the client may defer its next successes, pass at least 1 ms. The
-            # calculation of call rates must know that those successes may arrive late.
+            # If the client may defer its next successes, set ``deferred_ms`` to at
+            # least 1. That tells the calculation of call rates that those successes may
+            # arrive late.
             deferred_ms = report.deferred_ms or int(report.service in defer_ms)
             if are_calm and self._add_calm(report, deferred_ms, reporter, add_traffic):
                 answers["accepted"] += 1
@@ -350,7 +351,7 @@ class Reports(Listener):
         return True
 
     def _judged(self, report: Report, instance: Instance | None) -> Report:
-        """Return the report without the long waits that say nothing about the service.
+        """Adjust a report so that harmless long waits do not count as failures.
 
         For example, a timeout within the policy's ``may_wait_ms`` counts as given up,
         and not as a failure.
@@ -393,7 +394,10 @@ class Reports(Listener):
         reporter: str,
         add_traffic: AddTraffic | None,
     ) -> bool:
-        """Accept one success on the fast path. Return False if ``report`` is needed."""
+        """Accept one success on the fast path.
+
+        Return False if the fast path does not apply, so that ``report`` must be used.
+        """
         if not self._add_success(
             service, name, status, latency_ms, reporter, add_traffic
         ):
@@ -496,7 +500,7 @@ class Reports(Listener):
             self._with_successes.popitem(last=False)
 
     def has_successes(self, service: str, client: Hashable) -> bool:
-        """True if the client has reported a successful call to this replica."""
+        """True if this replica has a report of the client's success at a service."""
         self.settle()
         return hash((service, client)) in self._with_successes
 
@@ -551,7 +555,8 @@ class Reports(Listener):
             given_up = round(report.given_up * share) * has_given_up + hung
             sample_ms = report.sample_ms
             if share < 1:
-                first = None  # The counts were scaled down; first tries are left out.
+                # The counts were scaled down, so omit the statistics of first tries.
+                first = None
         # Overdue calls at an instance that is no longer listed can prolong an outage,
         # but cannot begin an outage.
         is_in_use = (
@@ -623,10 +628,10 @@ class Reports(Listener):
     def _matters(self, report: Report) -> bool:
         """Return whether the replica that made the pick needs this report.
 
-        That replica needs failures, and calls to instances whose breaker is half open
-        or in the state ``monitor``. Without the report, the pick's lease simply
-        expires. This replica knows the instance only if the report names it besides the
-        pick's id.
+        That replica needs reports of failures, and of calls to instances whose breaker
+        is half open or in the state ``monitor``. If a report is not forwarded, the
+        pick's lease simply expires. This replica knows which instance was called only
+        if the report names the instance in addition to the pick's id.
         """
         service = self.service_of(report) or report.service
         settings = self._gatherer.settings(service)

@@ -51,7 +51,9 @@ class StandIns(Listener):
 
     def changed(self, keys: list[Key]) -> None:
         if not self._present and not self._catalog.failovers.entries:
-            return  # The usual case. This runs for each registration.
+            # This shortcut for the usual case matters, as this method runs for each
+            # registration.
+            return
         for key in keys:
             failover = self._catalog.failovers.get(key[0])
             shown = self._catalog.shown(key) if failover else None

@@ -87,7 +87,7 @@ def reasons(first: Destination, excluded: Collection[str]) -> dict[str, int]:
 
 
 def why_unused(failover: Destination | None) -> str:
-    """Say why a service of the policy's failover has not taken a call."""
+    """Say why one of the policy's failover services has not taken a call."""
     if failover is None or not (some := failover.instances_for(0)[:MAX_SAMPLED]):
         return "it has no instance"
     found = {failover.reason(i, failover.split.substitutes) or EXCLUDED for i in some}

@@ -24,8 +24,8 @@ MAX_LEASES = 100_000
 # How many ids of reported picks are remembered, to detect repeated reports. The same
 # number of expired leases is remembered.
 ENDED_KEPT = 10_000
-# Ended leases stay in the expiry heap for a while. The heap is rebuilt when they
-# outnumber the leases in flight by more than this.
+# Ended leases stay in the expiry heap for a while. The heap is rebuilt when the ended
+# leases outnumber the leases in flight by more than this.
 SLACK = 1_000
 # The breaker epoch for instances of other datacenters, which have no breaker here. No
 # real breaker has this epoch, so calls to a remote instance never count for a local
@@ -73,8 +73,8 @@ class PickLeases:
     """The leases of one replica. Owned by the event loop; each step is O(log n).
 
     Invariant: ``load`` is the number of leases of an address. The heap ``_ends`` holds
-    each lease in flight once. ``end`` rebuilds the heap when its ended leases outnumber
-    the leases in flight by more than ``SLACK``.
+    each lease in flight once. ``end`` rebuilds the heap when the ended leases in it
+    outnumber the leases in flight by more than ``SLACK``.
     """
 
     def __init__(
@@ -169,7 +169,9 @@ class PickLeases:
             return ""
         service = pick.rpartition(".")[0].rpartition(".")[2].partition(":")[2]
         if not service and issuer == self._node_id:
-            return ""  # The lease ended when this replica restarted.
+            # This replica made the pick while it ran an older version, so the lease
+            # ended with the restart.
+            return ""
         return service.replace(",", ".") or None
 
     def was_ended(self, pick: str) -> bool:

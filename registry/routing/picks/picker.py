@@ -1,7 +1,8 @@
 """Picks an instance for a call, on any replica and from memory. This is a hot path.
 
 The picker tries the call's destinations in order: the service, then its failover
-services (``selection.destinations``). At each destination it takes these steps:
+services (``selection.destinations``). At each destination it takes these steps. The
+modules that implement them are in parentheses:
 
 trial     a half-open instance that may get a trial call comes first  (trial_calls)
 group     draw a share of the traffic split; take its instances, or the next share's
@@ -94,7 +95,7 @@ class Picker:
         leases.released = self.pools.released
 
     def pick(self, wanted: PickRequest, user: str = "") -> Picked:
-        """Pick an instance. If the caller asks for a lease, it counts against ``user``.
+        """Pick an instance. A lease, if requested, counts against ``user``'s quota.
 
         Raises UnknownService, NoAvailableInstance, InvalidField (the balancing policy
         needs a routing key), or Overloaded (too many leases).
@@ -229,10 +230,10 @@ class Picker:
         if usual is None:
             return None
         if service.is_stale:
-            # The cached pools are out of date. Use them only for the share of the
-            # traffic split that was drawn for this call or, during a canary release,
-            # for the proven versions. In all other cases return None, so that the pick
-            # is repeated with current pools.
+            # The cached pools are out of date. Use them only if the chosen instances
+            # belong to the share of the traffic split that was drawn for this call, or,
+            # during a canary release, to the proven versions. In all other cases return
+            # None, so that the pick is repeated with current pools.
             is_meant = usual.share == share or (at.split.is_release and not usual.risk)
             if usual.is_panic or not is_meant:
                 return None

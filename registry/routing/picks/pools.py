@@ -81,8 +81,8 @@ class Pools:
                 shown=self._catalog.instance_at,
                 resized=self._resize,
             )
-        # Compare the view and the policy themselves: a service without instances has no
-        # log index that would show a change.
+        # Compare the view and policy objects, not log indexes: a service without
+        # instances has no log index that would show a change.
         if view is not service.callee.view or policy is not service.policy:
             service.update(Callee(name, view, policy, former=service.callee), now_s)
         service.is_stale = False

@@ -286,7 +286,8 @@ def copy_of(
         # Wait for the first probe. An instance that registers itself is evidently
         # running, but an instance that a sync copies may not be.
         sent = replace(sent, initial_status=Status.STARTING)
-    # The source says unhealthy. Drop the checks, so that they cannot overrule it.
+    # The source reports the instance as unhealthy. Drop the checks, so that they cannot
+    # overrule the source.
     if item.trouble:
         sent = replace(
             sent,

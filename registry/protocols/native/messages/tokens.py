@@ -112,7 +112,7 @@ def _refuse_unknown(sent: Iterable[str], table: Table, place: str) -> None:
 
 
 def for_audit(sent: dict[str, Any]) -> str:
-    """Return the result of ``read`` as short JSON without the secret, for the audit."""
+    """Format the result of ``read`` as short, secret-free JSON for the audit log."""
     shown = {
         field: value / 1000 if field.endswith("_seconds") else value
         for field, value in sorted(sent.items())
@@ -122,7 +122,10 @@ def for_audit(sent: dict[str, Any]) -> str:
 
 
 def entry_of(sent: Fields) -> TokenEntry:
-    """Convert fields to an entry. Checks only their types, and raises InvalidField."""
+    """Convert fields to a token's entry, checking only their types.
+
+    Raises InvalidField.
+    """
     given = {name: value for name, value in sent.items() if value is not None}
     try:
         return token_file.convert(given, TokenEntry)

@@ -243,7 +243,8 @@ class Broadcast:
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
         if not (is_silent or self._has_sent_age):
-            return  # This is the common case, and runs after every change.
+            # Return early in the common case, as this method runs after every change.
+            return
         message = age_event(silent_ms if is_silent else 0)
         uninformed = [
             stream

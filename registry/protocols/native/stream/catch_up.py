@@ -77,8 +77,9 @@ class Feed:
     ) -> None:
         """``failing`` is a queue of services whose calls have just begun to fail.
 
-        The code that counts reported calls adds to it. The broadcast removes each
-        service, and asks its callers to send their deferred reports.
+        The code that counts reported calls adds services to the queue. The broadcast
+        takes each service out, and asks that service's callers to send their deferred
+        reports.
         """
         self._watch = watch
         self._discovery = discovery
@@ -109,9 +110,10 @@ class Feed:
     async def resume(self, last_id: str, *, deadline_s: float) -> tuple[str, int]:
         """Decide how a reconnecting client continues after the event id ``last_id``.
 
-        Return the reason why it needs the whole list ("" if it does not), and the index
-        in the id. Waits until this replica has reached that index. Raises InvalidField,
-        and the errors of ``Watch.confirm`` if the index cannot be confirmed now.
+        Return the reason why the client needs the whole list ("" if it does not), and
+        the log index from ``last_id``. Waits until this replica has reached that index.
+        Raises InvalidField, and the errors of ``Watch.confirm`` if the index cannot be
+        confirmed now.
         """
         if not last_id:
             return START, 0
@@ -127,8 +129,8 @@ class Feed:
     async def follow(self, stream: Stream, reset: str = "") -> str:
         """Send all changes to a stream, and return the reason why it must end.
 
-        ``reset`` is the reason why the stream must start from the beginning. If it is
-        empty, the stream has everything up to ``stream.at``.
+        ``reset`` is the reason why the stream must start from the beginning. If
+        ``reset`` is empty, the client already has all changes up to ``stream.at``.
         """
         self._streams[stream] = None
         is_first = True
@@ -192,14 +194,16 @@ class Feed:
                 changes = [c for c in changes if stream.wants(c[1][0])]
             if changes is None or self._is_whole_list_shorter(changes, stream):
                 return None
-            # No await since ``to`` was read, so this is the state at ``to``.
+            # There has been no await since ``to`` was read, so the catalog still has
+            # the state at that index.
             policies: PolicyMap = {}
             if stream.wants_policies and is_first:
                 policies = self._policies.wanted_by(stream)
             elif stream.wants_policies:
                 policies = self._policies.changed(changes)
             found = await self._source.changed(changes)
-            if changes or policies:  # Rendering may have taken milliseconds.
+            # Yield to the event loop, as rendering may have taken milliseconds.
+            if changes or policies:
                 await self._missed_lane.pause()
 
         async def pieces() -> AsyncIterator[bytes]:
@@ -222,7 +226,9 @@ class Feed:
         self.resets += 1
         policies: PolicyMap = {}
         if stream.wants_policies:
-            await self._lane.pause()  # Each stream may need thousands of policies.
+            # Yield to the event loop first, as each stream may need thousands of
+            # policies.
+            await self._lane.pause()
             policies = self._policies.wanted_by(stream)
         names = stream.names or self._discovery.names(stream.datacenters, stream.part)
 
@@ -232,8 +238,8 @@ class Feed:
                 for piece in await self._source.whole(name):
                     yield piece
             # Send the policies last. A policy event lists the addresses of lost
-            # instances (`vacated`), and then includes those lost while the block was
-            # being sent.
+            # instances (`vacated`). If it comes last, it also includes the instances
+            # that were lost while the block was being sent.
             async for event in self._policies.events(policies, skips_defaults=True):
                 yield event
 
@@ -243,8 +249,8 @@ class Feed:
         self, stream: Stream, pieces: AsyncIterator[bytes], to: int
     ) -> None:
         """Send a block no faster than the client reads it."""
-        # Always keep the latest piece unsent, because the id is appended to the last
-        # one.
+        # Always hold back the latest piece. It may be the block's last piece, to which
+        # the event id must be appended.
         waiting: list[bytes] = []
         size = 0
         async for piece in pieces:

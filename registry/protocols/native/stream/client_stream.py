@@ -96,7 +96,11 @@ class Stream:
         self._span: asyncio.Timeout | None = None
 
     def wants(self, name: str) -> bool:
-        """True if a stream that watches all services (no ``names``) gets this one."""
+        """True if this stream gets a service's events.
+
+        This applies only to a stream that watches all services, and so has no
+        ``names``.
+        """
         part = self.part
         return is_among(name, self.datacenters) and (not part or part.has(name))
 

@@ -104,7 +104,11 @@ class HttpWire:
             transport.write(block.chunk if self._is_chunked else block.text)
 
     def judge(self) -> None:
-        """End the stream if its token is revoked, or now covers other services."""
+        """Check the stream's token again, and end the stream if necessary.
+
+        The stream ends if the token is revoked, or if the set of services that the
+        token may see has changed.
+        """
         self._judged_by = self._gate.tokens
         try:
             judge_again(self._request)
@@ -213,7 +217,8 @@ class EventsApi(Endpoints):
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers | part_headers(part))
             response.force_close()
-            # The client has disconnected, and ``wire.lost`` has ended the stream.
+            # A ConnectionError means that the client has disconnected. ``wire.lost``
+            # has then already ended the stream.
             with suppress(ConnectionError):
                 await response.prepare(request)
             stream.write(retry(uniform(*RETRY_MS)))

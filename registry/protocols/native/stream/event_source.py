@@ -85,8 +85,8 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        # Sort by the tag instead of `is_elected`, which is false for a leader that a
-        # link has copied from another datacenter.
+        # Put leaders last. Recognize them by their tag, because `is_elected` is false
+        # for a leader that a link has copied from another datacenter.
         instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
@@ -164,11 +164,11 @@ class EventSource:
     ) -> Sequence[Instance]:
         """Return the other instances at an address that a client's pick might need.
 
-        An event shows one ``representative`` of the instances at an address
-        (``crowd``). A pick with a filter or a route may need another instance. Among
-        instances with the same zone, subsets and tags, a pick takes only the best, so
-        only that one is returned. If there are still too many, prefer the instances
-        that a pick without a tag may take.
+        ``crowd`` has all instances at the address, but an event shows only one of them,
+        the ``representative``. A pick with a filter or a route may need another
+        instance. Among instances with the same zone, subsets and tags, a pick takes
+        only the best, so only the best is returned. If there are still too many
+        instances, prefer those that a pick without a tag may take.
         """
         if not crowd:
             return ()

@@ -70,7 +70,7 @@ def joined(events: Iterable[bytes]) -> bytes:
 
 
 def in_pieces(events: Iterable[bytes]) -> Iterator[bytes]:
-    """Join events to pieces of up to PIECE_BYTES."""
+    """Join events into pieces of up to PIECE_BYTES."""
     waiting: list[bytes] = []
     size = 0
     for event in events:
@@ -89,7 +89,10 @@ def event_id(cluster_id: str, index: int) -> str:
 
 
 def parse_id(text: str) -> tuple[str, int]:
-    """Return the start of the cluster's id, and the index. Raises InvalidField."""
+    """Parse an event id into the prefix of the cluster's id, and the log index.
+
+    Raises InvalidField.
+    """
     cluster, _, number = text.rpartition("-")
     is_number = number.isascii() and number.isdigit() and len(number) <= MAX_DIGITS
     if not cluster or not is_number:
@@ -128,7 +131,8 @@ def instance_event(
 
 
 def _without_heartbeat(fields: dict[str, object]) -> dict[str, object]:
-    del fields["last_heartbeat"]  # Heartbeats cause no event, so it would be outdated.
+    # Heartbeats cause no event, so this field would be outdated.
+    del fields["last_heartbeat"]
     return fields
 
 
@@ -145,8 +149,8 @@ def policy_event(
     """
     document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
-    # These fields are sent next to `policy` instead of inside it. Older client
-    # libraries change how they retry as soon as `policy` is not null.
+    # The following fields are sent next to `policy` instead of inside it, because older
+    # client libraries change how they retry as soon as `policy` is not null.
     own = policy or DEFAULT
     breaker = msgspec.to_builtins(own.breaker)
     beside = {
@@ -166,7 +170,7 @@ def data_of(events: bytes) -> bytes:
 
 
 def gone_event(key: Key, *, index: int, cause: str) -> bytes:
-    """Return the event for an instance that has gone."""
+    """Return the event for an instance that no longer exists."""
     name, host, port = key
     fields = {
         "service_name": name,
@@ -196,7 +200,7 @@ def link_event(datacenter: str, age_ms: int) -> Block:
     """Return the event with the age of a link's copies. 0 means current again.
 
     The field is not named ``age_ms``, because the Kubernetes sync of release 0.3.0
-    takes that field, in any event, for the replica's age.
+    reads a field of that name, in any kind of event, as the replica's age.
     """
     fields = {"datacenter": datacenter, "link_age_ms": age_ms}
     return Block(_event("link", fields) + b"\n")

@@ -17,7 +17,7 @@ class LinkAgeSender:
         self._clock = context.clock
 
     def is_any_late(self) -> bool:
-        """True if some link is not current."""
+        """True if the data of some link to another datacenter is out of date."""
         return bool(self._ages(self._catalog.failovers.datacenters()))
 
     def tell(self, stream: Stream, *, again: bool = False) -> None:

@@ -33,8 +33,9 @@ PolicyMap = dict[str, Policy]
 class PolicySource:
     """Renders policies as events.
 
-    Rendering may pause, so a caller first takes a ``PolicyMap`` at the index of the
-    block that it sends.
+    Rendering may yield to the event loop, and policies may change meanwhile. So the
+    calling code first takes a ``PolicyMap``, with the policies at the index of the
+    block that it is sending.
     """
 
     def __init__(self, context: ReplicaContext, since_s: SinceOf) -> None:

@@ -97,8 +97,9 @@ class EnvoyClock:
             behind_s = own_s - logged_s(ended or entries[-1])
             is_late = behind_s > self._behind_s + MAX_AGE_S / 2
             self._late_since_s = min(self._late_since_s, own_s) if is_late else inf
-            # Entries may be late because of a backlog, but that ends soon. If they stay
-            # late, Envoy's clock was set back, so adopt the new offset.
+            # A backlog can make entries late, but only briefly. If entries keep
+            # arriving late, Envoy's clock was set back, so adopt the new offset between
+            # the clocks.
             if behind_s < self._behind_s or own_s > self._late_since_s + MAX_AGE_S:
                 self._behind_s = behind_s
         return own_s - self._behind_s

@@ -16,8 +16,9 @@ are therefore sent in this order:
    them forever.
 4. A client that reconnects still has the routes from its earlier stream, and asks for
    the resource types in any order. We keep the subset clusters of those routes until
-   the client has our routes. The client may never ask for some types, so the caller
-   must eventually stop the wait for them by resetting ``is_returning``.
+   the client has our routes. The client may never ask for some types, so the code that
+   uses this module must eventually stop waiting for those types, by resetting
+   ``is_returning``.
 
 gRPC clients use no wildcard, but ask for the clusters of their routes by name. For
 them, see ``transitions``.
@@ -132,9 +133,9 @@ class Conversation[R: Versioned]:
 
     def _routes_wait(self) -> bool:
         routes = self.subscriptions[ResourceType.ROUTE].unsent
-        # A reconnected client has not asked for clusters yet, so hold the routes back.
-        # Envoy does not ask for clusters while one of its clusters still lacks
-        # endpoints.
+        # If a reconnected client has not asked for clusters yet, hold the routes back.
+        # That request can come late: Envoy does not ask for clusters while one of its
+        # clusters still lacks endpoints.
         if self._is_expected(ResourceType.CLUSTER):
             return bool(routes)
         clusters = self.subscriptions.get(ResourceType.CLUSTER)

@@ -1,4 +1,4 @@
-"""Suspends Envoy's ejection by failure rate while our breakers get its reports.
+"""Suspends Envoy's own ejection by failure rate while Envoy reports calls to us.
 
 If a service has little traffic, one external client's failed calls can be all the calls
 in an interval, and Envoy would eject a healthy instance. Our circuit breakers do not

@@ -37,12 +37,12 @@ MAX_INSTANCES = 10_000
 LEARNED_PER_S = 32
 # If a service has had no success at all, a call must wait this long to count as hung.
 UNKNOWN_S = 2.5
-# For this long after a success, failures on paths that never worked are excused, and so
-# are slow calls.
+# For this long after a successful call, slow calls are excused, and so are failures on
+# URL paths that have never worked.
 WORKS_FOR_S = 60.0
-# After a success, an instance's failures with client-chosen routing keys are excused
-# for GAPS times the interval between its last two successes, but for at least
-# MIN_WORKS_FOR_S.
+# After an instance's success, its failures with client-chosen routing keys are excused
+# for a while. That time is GAPS times the interval between the instance's last two
+# successes, but at least MIN_WORKS_FOR_S.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
 # The approximate memory of one path, and of one instance.
@@ -57,8 +57,9 @@ class _Clients(Struct, gc=False):
 
     failed_by: int = 0
     passed_by: int = 0
-    # Until when the last successful client's success counts as evidence that calls
-    # work, and the same for the successful client before it.
+    # A client's success counts as evidence that calls work, for a limited time. That
+    # time ends at ``until_s`` for the last successful client, and at ``former_until_s``
+    # for the successful client before that one.
     until_s: float = -inf
     former_until_s: float = -inf
 
@@ -85,7 +86,7 @@ class _Instance(Struct, gc=False):
 
 
 class Blame:
-    """What this replica has seen of one service, through all Envoys."""
+    """What this replica has learned about one service from the logs of all Envoys."""
 
     def __init__(self) -> None:
         self._paths: dict[int, HungCalls] = {}
@@ -115,7 +116,7 @@ class Blame:
         self._asked_s = now_s
 
     def works_elsewhere(self) -> bool:
-        """True if we know no working path, but the service works for other callers.
+        """True if no URL path is known to work, but other callers' calls succeed.
 
         Failures are then excused for all instances. If we excused only instances with
         known successes, the remaining instances would look worse by comparison.
@@ -183,7 +184,8 @@ class Blame:
     def serves_others(self, call: LoggedCall, now_s: float) -> bool:
         """True if a failure with a client-chosen routing key is excused.
 
-        It is if the path has never worked, or if the instance has had a recent success.
+        A failure is excused if its URL path has never worked, or if the instance has
+        had a recent success.
         """
         is_strange = bool(self._paths) and self._path_of(call) not in self._paths
         return is_strange or now_s < self._of(call).works_until_s

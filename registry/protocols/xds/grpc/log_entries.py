@@ -135,7 +135,8 @@ def call_in(
         return None
     if kind == UpstreamPeriodic:
         if not label or abs(now_s - logged_s(entry)) >= IN_FLIGHT_S / 2:
-            return None  # Count only the first entry of a call in flight.
+            # Envoy logs a running call periodically. Count only the first such entry.
+            return None
         common.duration.seconds = IN_FLIGHT_S
     status, duration = _status(entry.response), common.duration
     took_s, has_flags = duration.seconds, common.HasField("response_flags")
@@ -156,12 +157,13 @@ def call_in(
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic and not status:
         outcome = SUSPECT
-    elif took_s > IN_FLIGHT_S and label:  # It was already counted while in flight.
+    # The call was already counted while it was in flight.
+    elif took_s > IN_FLIGHT_S and label:
         is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
         if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
-        # As in our client library, a call that was already counted as hung enters the
-        # comparison of versions again only if it finally fails.
+        # If a call was already counted as hung, the comparison of versions counts it
+        # again only if it fails in the end, as in our client library.
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
@@ -231,7 +233,7 @@ def _refused_too_early(common: Any) -> bool:
     """True if Envoy refused a certificate only because its cluster was out of date.
 
     A cluster lists the IP addresses that certificates may have. Envoy may get a new
-    https endpoint before it gets the cluster with that endpoint's address.
+    https endpoint before it gets the updated cluster that lists the endpoint's address.
     """
     names = common.upstream_transport_failure_reason.partition("SANs are [")[2]
     host = common.custom_tags[LABEL].partition(" ")[2].rpartition(":")[0].strip("[]")

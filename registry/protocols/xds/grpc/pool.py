@@ -38,7 +38,10 @@ class Peer(NamedTuple):
 
 
 class Pool:
-    """The connection and memory limits of xDS. ``ConnectionMemory`` calls ``shed``."""
+    """The connection and memory limits of xDS.
+
+    ``ConnectionMemory`` calls ``shed`` to free memory.
+    """
 
     def __init__(self, max_connections: int, *, has_tls: bool) -> None:
         self._max_connections = max_connections
@@ -104,7 +107,8 @@ class Pool:
     def _refusal(self, user: str) -> str:
         memory, young_bytes = self.memory, self._young.held_by(user)
         own, most = memory.held_by(user), memory.held_by(memory.heaviest())
-        # ``shed`` will end the heaviest user's streams instead.
+        # Do not refuse a user who takes little memory: ``shed`` will end the heaviest
+        # user's streams instead.
         if own <= LIGHT_BYTES < most:
             return ""
         used = memory.used + young_bytes

@@ -190,8 +190,9 @@ class Server:
             authorization=sent.get("x-registry-token") or sent.get("authorization", ""),
         )
         try:
-            # Send the headers now. Otherwise they go with the first response, and if
-            # that is stuck, gRPC tries to send them again with the status, and fails.
+            # Send the headers now. Otherwise they are sent with the first response. If
+            # that response gets stuck, gRPC tries to send the headers again with the
+            # final status, and fails.
             await context.send_initial_metadata(())
             await streams.serve(call, context)
         except RegistryError as error:

@@ -140,7 +140,7 @@ class Call:
 
 
 class Shared:
-    """What all streams of a replica use."""
+    """The objects that all streams of a replica share."""
 
     def __init__(
         self,
@@ -203,7 +203,7 @@ class Access:
         authorization = call.authorization or (token and token.string_value) or ""
         access = cls(shared.context, call, authorization)
         admission, admit = shared.context.admission, shared.context.gate.admit
-        # `access.admit` below raises and logs the error.
+        # Ignore errors here: `access.admit` below raises and logs the same error.
         with suppress(Unauthenticated, KeysMissing):
             await admission.admit(admit, call.caller, authorization, is_read=True)
         access.admit()
@@ -319,8 +319,9 @@ class Stream:
         # Maps each route configuration that the client has from an earlier stream to
         # the catalog index at which it was sent.
         self._earlier_routes: dict[str, int] = {}
-        # We renew the layer in ``ejection_lease`` only after the client has sent a
-        # request for it. The ACK of the previous renewal counts as such a request.
+        # We renew Envoy's runtime layer (see ``ejection_lease``) only after the client
+        # has sent a request for it. The ACK of the previous renewal counts as such a
+        # request.
         self._wants_lease, self._lease_due_s = False, -inf
 
     def touch(self, services: AbstractSet[str]) -> None:
@@ -348,7 +349,7 @@ class Stream:
     def lookups(self) -> Iterator[Seen]:
         """Yield a lookup record for each service that the client watches.
 
-        The consumer may pause between items.
+        It is safe to await between two items.
         """
         access, said = self._access, self._said
         if access is None or said is None:
@@ -358,9 +359,10 @@ class Stream:
                 yield (name, WATCH, said, access.token_name), self._call.caller.address
 
     def filler(self) -> Filler:
-        """Return what `GET /limits` shows for this stream.
+        """Return what `GET /limits` shows to identify this stream.
 
-        That is one service that the client watches, or else the client's address.
+        That is one of the services that the client watches, or else the client's
+        address.
         """
         name = next(self._called(), EVERYTHING)
         address = self._call.caller.address
@@ -372,9 +374,13 @@ class Stream:
         if clusters is None and self._conversation.is_returning:
             return  # A reconnected client may yet subscribe to all clusters.
         if clusters is not None and clusters.is_wildcard:
-            if not self._only:  # A gateway's routes show which services it calls.
+            # A gateway does not count as calling all services: its routes show which
+            # services it calls.
+            if not self._only:
                 yield EVERYTHING
-            # Such a client asks for the endpoints of every cluster, called or not.
+            # A client with a wildcard for clusters asks for the endpoints of every
+            # cluster, so its endpoint subscriptions do not show which services it
+            # calls.
             subscriptions.pop(ResourceType.ENDPOINTS, None)
         for kind, subscription in subscriptions.items():
             yield from self._shared.cache.called(kind, list(subscription.names))
@@ -399,7 +405,10 @@ class Stream:
         return self._wants_lease and now_s >= self._lease_due_s
 
     def _judge_again(self) -> bool:
-        """Return True if the permissions have changed. Raises like ``Gate.admit``."""
+        """Authenticate the client again if needed; True if its permissions changed.
+
+        Raises the same errors as ``Gate.admit``.
+        """
         if self._access and self._access.is_outdated and self._access.admit():
             self.touch_all()
             return True
@@ -453,7 +462,7 @@ class Stream:
             return
         is_first = kind not in self._conversation.subscriptions
         # If this replica may be behind, refuse a client that already has resources,
-        # because those may be newer than ours. A client that has none gets our last
+        # because those may be newer than ours. A client without resources gets our last
         # known state.
         if is_first and has_state and answer_age_ms(self._shared.context.view()):
             raise NotCaughtUp(PARTITIONED)
@@ -470,7 +479,8 @@ class Stream:
                     "grpc",
                 )
         self._take_names(kind, request, subscription)
-        # Enforce the limit now: many streams may subscribe before any lookup runs.
+        # Enforce the limit on tracked names now, because many streams may subscribe
+        # before any of them looks up its resources.
         self._count_names()
         if is_first and has_state:
             self._resume(kind, has_state if is_delta else request.resource_names)
@@ -511,9 +521,10 @@ class Stream:
             request.initial_resource_versions,
         )
         self._bound(max(map(len, lists)))
-        # Ignore the client's versions of endpoints, and always resend them. After a
-        # cluster has changed, Envoy needs its endpoints again even if they are the
-        # same, and that change may have been the last response of its earlier stream.
+        # Ignore the client's versions of endpoints, and always resend the endpoints.
+        # After a cluster has changed, Envoy needs the cluster's endpoints again even if
+        # they are the same. Its earlier stream may have ended right after such a
+        # change.
         subscription.change_names(
             add, drop, {} if kind is ResourceType.ENDPOINTS else versions
         )
@@ -609,7 +620,8 @@ class Stream:
 
     async def _write(self, message: bytes) -> None:
         if len(message) > _SMALL_RESPONSE_BYTES:
-            self._count_memory(2 * len(message))  # gRPC makes a copy.
+            # Count the message twice, because gRPC makes a copy.
+            self._count_memory(2 * len(message))
         await self._wire.write(message)
         if len(message) > _SMALL_RESPONSE_BYTES:
             self._count_memory()
@@ -667,7 +679,9 @@ class Stream:
         waiting = len(self._transitions)
         step = self._transitions.step(present, wanted, shared.context.clock.now_s())
         if len(self._transitions) > waiting:
-            self._wake.set()  # The next lookup may already finish the transition.
+            # A transition has begun, and the next lookup of resources may already
+            # finish it.
+            self._wake.set()
         return await shared.encoder.encode(kind, step)
 
     def _count_names(self) -> None:

@@ -166,7 +166,7 @@ class Streams(OpenStreams[Stream]):
         self._has_changes.set()
 
     async def run(self) -> None:
-        """Pass changes on and check the streams, until cancelled."""
+        """Notify the streams of changes, and check them, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pass_changes_on())
             group.create_task(super().run())

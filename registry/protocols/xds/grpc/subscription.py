@@ -94,7 +94,10 @@ class Subscription[R: Versioned]:
     # Requests from the client.
 
     def answer(self, nonce: str, *, is_rejection: bool) -> bool:
-        """Handle an ACK or NACK. Return False if it is not for the last response."""
+        """Handle an ACK or NACK.
+
+        Return False if it does not refer to the last response.
+        """
         if not self.is_unanswered or nonce != str(self._nonce):
             return False
         self.is_unanswered = False
@@ -156,11 +159,12 @@ class Subscription[R: Versioned]:
         if self.is_wildcard:
             if not was_wildcard:
                 self.needs_listing = self._owes_response = True
-                # Resend the names of the response in flight. The client will accept
-                # that response, and must learn if any of its resources have been
-                # removed since.
+                # Mark the resources of the response in flight for sending again. The
+                # client will accept that response, so it must be told if any of those
+                # resources have been removed since.
                 self._owe(self._last_changed)
-            self._stale |= names  # They are removed unless the wildcard covers them.
+            # The unsubscribed names will be removed, unless the wildcard covers them.
+            self._stale |= names
             return
         if was_wildcard:
             self.needs_listing = self._owes_response = False
@@ -180,7 +184,7 @@ class Subscription[R: Versioned]:
     def wants(self, name: str) -> bool:
         """True if the client subscribes to a name.
 
-        For any other name, the caller passes None to ``learn``.
+        If this is False, ``learn`` must be called with None for that name.
         """
         return name in self.names or name in self._listed
 
@@ -195,7 +199,7 @@ class Subscription[R: Versioned]:
         self._listed = names
 
     def keep(self, groups: list[frozenset[str]]) -> None:
-        """Make the wildcard also cover these names, until the next call."""
+        """Make the wildcard also cover these names, until ``keep`` is called again."""
         if groups != self._kept:
             self._kept = groups
             self.set_listed(self._existing)

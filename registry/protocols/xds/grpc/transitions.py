@@ -19,7 +19,7 @@ from registry.protocols.xds.routes import clusters_in, with_unreachable
 class Transitions:
     """The route transitions in progress on one stream.
 
-    While one is pending, call ``touch`` after each request, and periodically.
+    While a transition is pending, call ``touch`` after each request, and periodically.
     """
 
     def __init__(self, conversation: Conversation[Encoded], timeout_s: float) -> None:

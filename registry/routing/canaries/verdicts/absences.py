@@ -39,7 +39,7 @@ class Absences:
                     )
 
     def doubt(self, canary: str, called: Iterable[str]) -> str:
-        """Return a reason if too many of the canary's instances are out, else "".
+        """Return a reason if too many canaries are ejected or unhealthy, else "".
 
         The canary is compared with ``called``, the versions that get calls.
         """

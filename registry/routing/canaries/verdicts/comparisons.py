@@ -83,9 +83,10 @@ MAX_EXTRA_BYTES = 50_000_000
 # The most services in ``_single``, which remembers the last called version of each
 # service in order to notice a second version. At this limit, it is cleared.
 MAX_SINGLE = 50_000
-# Judging takes about 1 ms per COMPARISON_BYTES, and listing the service states judges
-# all services. If that would take more than JUDGED_AFRESH ms, the states use cached
-# verdicts. Each further ms keeps the verdicts in the cache for KEPT_FOR_S longer.
+# Computing verdicts takes about 1 ms per COMPARISON_BYTES of memory, and a list of the
+# service states needs the verdicts of all services. If computing them all would take
+# more than JUDGED_AFRESH ms, the list uses cached verdicts. They are cached for
+# KEPT_FOR_S times the number of ms above that limit.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
@@ -108,8 +109,9 @@ class Comparison:
         # groups of instances that got them.
         self._warming: dict[str, tuple[int, set[int]]] = {}
         self._has_keys = False
-        # The current stratum (calls made at about the same time): each version's calls,
-        # the stratum's start time, and the period that it belongs to.
+        # The state of the current stratum (calls made at about the same time): each
+        # version's calls, the stratum's start time, and the period that the stratum
+        # belongs to.
         self._open: dict[str, TryCounts] = {}
         self._open_ms, self._open_period = 0, Period(0, 0, frozenset())
 
@@ -187,8 +189,8 @@ class Comparison:
 
     def forget_before(self, minute: int) -> None:
         """Drop the periods before ``minute``, and versions with no later calls."""
-        # This runs for all services without a pause, so it checks only the oldest
-        # periods.
+        # This runs for all services without yielding to the event loop, so it must be
+        # cheap, and checks only the oldest periods.
         while self._periods and self._periods[0].minute < minute:
             del self._periods[0]
         for version, at_ms in list(self.last_ms.items()):
@@ -237,7 +239,7 @@ class Comparison:
 
 
 def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
-    """Yield each version's first tries, and their totals with the latencies."""
+    """Yield each version's first tries, paired with totals that include latencies."""
     counts = {one.version: one for one in item.versions if one.calls}
     each = {one.version: one for one in item.first_tries}
     for version in counts | each:
@@ -258,8 +260,8 @@ def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
 class Comparisons(Listener):
     """The comparisons of all services, with a cache of their verdicts."""
 
-    # The memory budget may evict only services without instances. A running service
-    # would seem to have had no calls.
+    # The memory budget may evict only the comparisons of services without instances. If
+    # it evicted that of a running service, the service would seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(
@@ -277,8 +279,9 @@ class Comparisons(Listener):
         self._before: dict[str, tuple[int, Totals]] = {}
         self._crashes = VersionCrashes(catalog)
         self._services: dict[str, Comparison] = {}
-        # The last called version of each service that is not compared yet. It reveals a
-        # second version even if each replica's counts have only one version.
+        # For each service without a comparison: the version that was called last. This
+        # lets us notice a second version even if each replica reports calls to only one
+        # version.
         self._single: dict[str, str] = {}
         self._judged: dict[str, dict[str, Judgement]] = {}
         # The worse versions of a service, and the time at which they were found.
@@ -286,7 +289,10 @@ class Comparisons(Listener):
         self._minute = self._extra_bytes = 0
 
     def restored(self) -> None:
-        """Keep the counts: calls that a snapshot skips cannot falsify a verdict."""
+        """Clear the cached verdicts, but keep the call counts.
+
+        Restoring a snapshot may skip some calls, but that cannot make a verdict wrong.
+        """
         self._judged.clear()
 
     def policy_changed(self, name: str) -> None:

@@ -8,8 +8,9 @@ A crash is anything that ``catalog.outages.setbacks`` counts as an instance's fa
 2. If the versions are equally good, the chance that an event hits the canary equals the
    canary's share of the units. A likelihood ratio measures how badly that assumption
    explains the observed events.
-3. The crashes of the single worst old instance never excuse the canary. But to prove
-   the canary worse, that instance is left out only if it is clearly in a crash loop.
+3. The old instance with the most crashes is ignored when we ask whether the old
+   versions crash about as often as the canary. When we try to prove the canary worse,
+   that instance is ignored only if it is clearly in a crash loop.
 4. A canary that has crashed, but is not proven worse, is not judged good until its next
    crash is overdue. This does not apply if the other versions have crashed about as
    often in this release.
@@ -43,17 +44,18 @@ LOOP_LEAD = 4
 # The crashes are tested over each of these time spans, so that a long time without
 # crashes does not hide a new crash loop.
 PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
-# Failures within this time count as one event. When a host fails, leases and checks may
-# notice its instances this far apart.
+# Instance failures within this time count as one event. When a host fails, the leases
+# and checks of its instances may detect the failure up to this far apart.
 TOGETHER_MS = 40_000
 # The old versions count as at most this many units (groups of instances that fail
-# together) for each unit of the canary, as they may all run on a few hosts.
+# together) for each unit of the canary, as the old instances may all run on a few
+# hosts.
 MAX_ODDS = 3
-# The old versions are credited with one extra unit (a group of instances that fail
-# together) that has run for this long without a crash. The credit weighs more in a
-# short time span, so a fast crash loop is proven with fewer crashes than a slow loop.
-# The credit shrinks if the old versions also crash, as a few crashes in a row may then
-# be chance.
+# In the comparison, the old versions get a credit: one imaginary extra unit (a group of
+# instances that fail together) that has run for this long without a crash. This credit
+# weighs more when the tested time span is short, so fewer crashes are needed to prove a
+# fast crash loop than a slow one. The credit shrinks if the old versions also crash, as
+# a few crashes in a row may then be chance.
 CREDIT_MS = 600_000
 # After a crash, a canary is not judged good for at least MIN_WAIT_MS. If its crashes
 # make it a suspect, it waits for SUSPECT_WAIT_MS.
@@ -148,7 +150,7 @@ class VersionCrashes:
 
 
 def _overdue_ms(own: list[_Crash]) -> int:
-    """Return how long after the canary's last crash the next crash is overdue.
+    """Return the time after the canary's last crash by which another is overdue.
 
     That is twice the expected time between crashes, assuming that each instance runs
     for as long as the last crashed instance did.

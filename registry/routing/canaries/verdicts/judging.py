@@ -3,18 +3,19 @@
 A *measure* is one way in which a call can be bad, and a *period* holds up to a minute
 of calls (see ``measures``). A *key* is a routing key.
 
-1. A version is worse if one measure proves that, over the calls from any period until
-   now. A key always goes to the same version, so the proof must still hold without the
-   keys that fail unusually often, and without the single worst key. A short burst of
-   failures proves nothing either, as its calls have one common cause.
+1. A version is worse if one measure proves it worse for some time span. Each span from
+   the start of a period until now is tested. A key always goes to the same version, so
+   the proof must still hold without the keys that fail unusually often, and without the
+   single worst key. A short burst of failures proves nothing either, as its calls have
+   one common cause.
 2. A version is good if no measure suggests that it is worse, and the calls of the
    release's current step rule out a large difference. Unusually bad instances of the
    other versions are left out of this comparison. So are one or two unusually bad keys
    of the version itself, if the service failed about as often before the version got
-   them.
-3. A version that is not new is judged only by its failures, and only if they last.
-   Versions that have run side by side for long may do different work, and any instance
-   can crash.
+   those keys.
+3. A version that is not new is judged only by its failures, and only if the failures
+   persist. Versions that have run side by side for long may do different work, and any
+   instance can crash.
 4. If an old version fails, breakers may leave it too few calls for a comparison. A
    canary then counts as good if hardly any of its own calls are bad.
 """
@@ -62,9 +63,10 @@ from registry.wire.traffic import VersionVerdict
 # To be judged good, a version needs at least this many calls, and so do the other
 # versions together.
 MIN_CALLS_GOOD = 100
-# For "good", the version's share of bad calls may exceed the other versions' share by
-# less than GOOD_MARGIN plus half of their share. For failures, this margin is capped at
-# MAX_GOOD_MARGIN. Other kinds of bad calls can be normal, so their cap is twice that.
+# For the verdict "good", the version's share of bad calls may exceed the other
+# versions' share by less than a margin. That margin is GOOD_MARGIN plus half of the
+# other versions' share. For failures, it is capped at MAX_GOOD_MARGIN. Other kinds of
+# bad calls can be normal, so their cap is twice as high.
 GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 # A version can still be judged good if at most this many of its routing keys fail
 # unusually often.
@@ -73,12 +75,12 @@ EXCUSED_KEYS = 2
 # represents many users, so its failures are not excused.
 CROWD_SHARE = 0.25
 # Any process pauses now and then. So slow calls, or a burst of failures, count only if
-# they amount to more lost time than this. Over more than a minute, this allowance grows
-# with the square root of the time, as random variation does.
+# they amount to more lost time than this. For time spans longer than a minute, this
+# allowance grows with the square root of the span, as random variation does.
 PAUSE_MS = 3_000
-# To prove a version worse, its share of slow calls must exceed that of the others by
-# this margin, as a little more load also slows some calls. A smaller difference only
-# delays a good verdict.
+# A version is proven worse only if its share of slow calls exceeds that of the other
+# versions by this margin. The margin is needed because a little more load also slows
+# some calls. A smaller difference only delays a good verdict.
 SLOW_PROOF_MARGIN = 0.075
 # One burst of failures covers at most this many time slots of ``Period.by_time``.
 BURST_SLOTS = 2
@@ -87,15 +89,16 @@ BURST_SLOTS = 2
 COLD_MARGIN = 0.25
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
-# The thresholds for a canary that fixes a broken version (rule 4 above): the fewest
-# calls of the canary in the current step, and the least number and share of failed
-# calls of the other versions in the release.
+# The thresholds for a canary that fixes a broken version (rule 4 above). The canary
+# needs MIN_CALLS_FIX calls in the current step. During the release, the other versions
+# must have failed at least MIN_BROKEN_CALLS calls, and at least BROKEN_SHARE of their
+# calls.
 MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
 # The failed calls of an instance that is killed are spread over at most this many
 # calendar minutes.
 CRASH_MINUTES = 2
-# Finding outliers is slow. So time spans of more than this many periods are tested only
-# at multiples of this number.
+# Finding outliers is slow. So a time span of more than this many periods is tested only
+# if its number of periods is a multiple of this number.
 STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
@@ -166,14 +169,17 @@ def judge(
 def _scope(
     total: Totals, speed: list[Series], seen: set[Measure]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return what was compared, and a sentence for each thing that was not."""
+    """Return the kinds of results that were compared, and those that were not.
+
+    Each kind that was not compared is described by a sentence.
+    """
     compared, missing = ["failures"], []
     if speed and total.calls:
         answered = max(1, total.calls - total.errors - total.given_up)
         if total.without_status < answered:
             compared += ["given-up calls", "4xx answers"]
-        # If no call was reported as given up, the callers may be unable to report such
-        # calls.
+        # Say that given-up calls were compared only if at least one was reported.
+        # Otherwise the callers may be unable to report such calls.
         elif GIVEN_UP in seen:
             compared.append("given-up calls")
         if part := total.without_status / answered:
@@ -217,9 +223,10 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         if measure.percentile and is_proof and pauses < 1:
             continue
         # If a short burst could explain the bad calls, test again without the worst
-        # time slots. A proof needs twice the allowance for pauses, because a breaker
-        # ejects the instance after a burst, and so its good calls afterwards are
-        # missing.
+        # time slots. To prove the version worse without that test, the bad calls must
+        # reach twice what ordinary pauses explain. The reason is that a breaker ejects
+        # the instance after a burst, so the good calls that would have followed are
+        # missing from the counts.
         if pauses < 1 + is_proof:
             rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
         if all(reaches(rest, e_value, margin) for rest in rests):
@@ -230,7 +237,7 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
 
 
 def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
-    """Drop the outlier groups, and always the ``fewest`` worst groups."""
+    """Return the evidence without the outliers and the ``fewest`` worst groups."""
     left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
     return found.scaled(kept_parts(groups, list(left_out)))
 
@@ -318,16 +325,17 @@ def _doubt(series: Series, step_ms: int | None) -> str:
     found, own = _sum(step), _excused(series, step_ms)
     if not _is_close(found.scaled(own), measure):
         return f"{_figures(series, found)}, so it may still be worse"
-    # Some of the other versions' instances can also look like outliers after an outage
-    # of all versions, in which breakers ejected the rest. So leave out this version's
-    # calls from the time slots in which the other versions did unusually badly.
+    # The loop below leaves out the other versions' worst instances. But those instances
+    # may look bad only because of an outage of all versions, during which breakers
+    # ejected the remaining instances. So also leave out this version's calls from the
+    # time slots in which the other versions did unusually badly.
     slots, other_slots = _groups(step, lambda period: period.by_time)
     calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
     _, instances = _groups(step, lambda period: period.by_instance)
     _, keys = _groups(step, lambda period: period.by_key)
     # Compare again without the other versions' worst instances, and then also without
-    # their worst keys. A sick instance and a failing key together could hide a bad
-    # version.
+    # their worst routing keys. A failing instance and a failing key together could make
+    # the other versions look bad enough to hide a bad version.
     rest, names = calm, []
     for name, groups, most in (
         ("instances", instances, GROUPS),
@@ -336,9 +344,9 @@ def _doubt(series: Series, step_ms: int | None) -> str:
         if calm.calls and (left_out := outliers(groups, most)):
             rest = rest.scaled(others=kept_parts(groups, left_out))
             names.append(name)
-            # The versions get different routing keys, which fail at different rates by
-            # chance. So a small difference counts as proof only if the calls have no
-            # keys.
+            # Each version gets different routing keys, and by chance some keys fail
+            # more often than others. So a small difference proves the version worse
+            # only if the calls have no routing keys.
             is_worse = not keys and reaches(rest, PROOF, measure.margin)
             if is_worse or not _is_close(rest, measure):
                 which = " and ".join(names)
@@ -358,8 +366,8 @@ def _doubt_of_speed(step: Series, now_ms: int) -> str:
     elif hint := _proof(step, now_ms, SUSPICION):
         return f"{hint}, but it may still be warming up"
     found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
-    # Cap the allowance for the other versions' slow calls. If many calls are slow, no
-    # difference could otherwise be large enough.
+    # The allowed difference grows with the other versions' share of slow calls. Cap it,
+    # or no difference could exceed it when many calls are slow.
     usual = min(found.other_share / 2, SLOW.margin)
     if (
         found.share - found.other_share >= margin / 2
@@ -378,9 +386,9 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
     """Return which fractions of a step's calls and bad calls count for the version.
 
     The calls of one or two routing keys that fail unusually often are left out, as such
-    a key may fail at every version. But then it would also have failed before this
-    step. So if the whole service now has many more bad calls than before, the version
-    may have broken that key, and all calls count.
+    a key may fail at every version. However, a key that fails everywhere would also
+    have failed before this step. So if the whole service now has many more bad calls
+    than before, the version may have broken that key, and all calls count.
     """
     step = _of_step(series, step_ms)
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
@@ -398,9 +406,9 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
 def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
     """True if the service has many more bad calls than the other versions ever had.
 
-    For a routing key that has gone to this version since the first step, this is the
-    only way to see that the key worked before. So if no earlier calls are known, the
-    failures of a busy key are not excused.
+    Some routing keys have gone to this version since the release's first step. This
+    comparison is the only way to see that calls with such a key used to work. So if no
+    earlier calls are known, the failures of a busy key are not excused.
     """
     found = _sum(step)
     if step_ms is None or not found.calls:
@@ -430,7 +438,10 @@ def _overall(found: Evidence) -> float:
 def _groups(
     series: Series, table_of: Callable[[Period], Table]
 ) -> tuple[Groups, Groups]:
-    """Sum up one table of the periods by group: for the version, and for the others."""
+    """Sum up one table over all periods, by group.
+
+    Return the sums for the series' version, and those for the other versions.
+    """
     own: Groups = {}
     others: Groups = {}
     for period, _ in series.each:

@@ -22,15 +22,15 @@ from registry.routing.traffic.latencies import (
 )
 from registry.state.catalog.commands import TryCounts, VersionTries
 
-# A call counts as slow if it exceeds a percentile of the other versions' latencies both
-# by this factor and by this many ms.
+# A call counts as slow if its latency exceeds a percentile of the other versions'
+# latencies by the factor SLOW_FACTOR, and also by SLOW_MS.
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
-# A period gets its own latency limit for slow calls if the other versions have at least
-# this many calls with a latency in it.
+# A period gets its own latency limit for slow calls if it includes the latencies of at
+# least this many calls to the other versions.
 MIN_CALLS_LIMIT = 100
-# The other versions get faster as each step of a release takes load from them, which
-# would lower the limit for slow calls. So the first step's limit still applies, up to
-# this multiple of the current limit.
+# Each step of a release takes load from the other versions, so they get faster. That
+# would lower the latency limit for slow calls. So the limit from the first step stays
+# in force, but is capped at this multiple of the newly computed limit.
 RELIEF = 1.5
 # The length of the time slots by which calls are grouped, to detect short bursts of
 # failures.
@@ -52,8 +52,8 @@ class Measure(NamedTuple):
 
 
 FAILED = Measure(1, "failed", 0.005)
-# The next two measures include the failures. So a version is not worse for returning
-# 400 where the other versions return 500.
+# The next two measures also count failures as bad calls. So a version is not judged
+# worse for returning 400 where the other versions return 500.
 GIVEN_UP = Measure(2, "failed or were given up", 0.01)
 REFUSED = Measure(3, "failed or got a 4xx answer", 0.01)
 SLOW = Measure(4, "took longer than {:,.0f} ms", 0.05, 0.9)
@@ -103,7 +103,7 @@ class Period:
 
 
 class Series(NamedTuple):
-    """The evidence of one version by one measure, oldest period first."""
+    """The evidence on one version according to one measure, oldest period first."""
 
     version: str
     measure: Measure
@@ -197,8 +197,9 @@ def speed_of(version: str, periods: Sequence[Period]) -> list[Series]:
 
 
 def _slow_calls(own: Totals, others: Totals, limit_ms: float) -> Evidence:
-    # Failed calls are often fast. So if the other versions fail more often, count their
-    # extra failures as slow calls. Otherwise a version that works would look slow.
+    # Failed calls are often fast, so a version that works could look slower than
+    # versions that fail. Therefore, if the other versions fail more often, count their
+    # extra failures as slow calls.
     mended = max(0.0, _refused_share(others) - _refused_share(own))
     share = _slow_share(own.latencies, limit_ms)
     other_share = min(1.0, _slow_share(others.latencies, limit_ms) + mended)
