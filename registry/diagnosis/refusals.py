@@ -133,7 +133,7 @@ class Refusals:
         ]
 
 
-def cut[E: msgspec.Struct, Entry: msgspec.Struct](entry: E) -> E:
+def cut[E: msgspec.Struct](entry: E) -> E:
     """Truncate all texts and hide secrets: a script may send a token as an id."""
     texts = {
         field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]

@@ -59,7 +59,7 @@ STALE_MS = 3_000
 TRY_ANOTHER = (408, 429, 502, 503, 504)
 # The statuses in TRY_ANOTHER that prove that the request had no effect.
 NOTHING_DONE = (429, 503)
-# The error code of the only 503 that is not retried: every replica would return it.
+# A 503 with this error code is never retried: every replica would return it.
 NO_INSTANCE = "no_available_instance"
 BUSY = ("overloaded", "too_many_watchers")
 _CHECK_S = 1.0

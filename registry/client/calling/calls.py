@@ -591,8 +591,8 @@ def _is_callers_fault(call: Call) -> bool:
 def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
     """Return the outcome to report for a call whose meaning is not ``ok``.
 
-    The report carries no HTTP status, so the outcome alone must tell the registry
-    whether the call has failed.
+    The registry decides by the outcome alone whether the call has failed, and not by
+    its HTTP status.
     """
     if meaning == "given_up" and not call.was_hung:
         return HUNG if call.has_hung else GIVEN_UP

@@ -131,7 +131,7 @@ def _distance(own: str) -> int:
 
 
 async def is_here(host: str) -> bool:
-    """True if a host name or address certainly belongs to this machine."""
+    """True if a host name or address belongs to this machine, or may do so."""
     network = Network()
     found = await _resolved(network, host, 0, within_s=LOOKUP_S)
     return any(network.has(remote[0]) for remote in found)

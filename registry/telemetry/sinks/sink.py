@@ -7,8 +7,8 @@
     +- Rejected      not written, and an entry may be the reason
     +- NotSupported  the settings or a missing library prevent any write
 
-Sending an entry again is always harmless: it replaces the stored entry with the same
-id.
+Sending an entry again is always harmless. A database replaces the stored entry with the
+same id, and a file gets a duplicate line with that id.
 """
 
 from collections.abc import Sequence
@@ -94,7 +94,7 @@ class Sink(Protocol):
     """
 
     def send(self, entries: Sequence[LogEntry]) -> None:
-        """Write all entries. An entry that is sent again replaces its earlier row."""
+        """Write all entries. They may have been sent before."""
 
     def check(self) -> str:
         """Test the connection without writing; return what was found, for people."""
