@@ -68,13 +68,16 @@ def test_number_of_service_names_is_bounded(
 
     answers = filling.register([url], map(named, range(MAX_SERVICES - 1)))
     assert len(answers) == MAX_SERVICES - 1
-    one_more = {"name": "one-more", "host": "10.0.0.9", "port": 80}
+    one_more = {"name": f"name-{MAX_SERVICES}", "host": "10.0.0.9", "port": 80}
     refused = ask(url, "/register", method="POST", body=one_more)
 
     assert (refused.status, refused["code"]) == (507, "too_many_services")
     assert heartbeat(url, service_id).status == 200
     again = register(url, "web", "10.0.0.2", 80)
     assert listed(url, "web") == {service_id, again}
+    # Its family of names has not grown, so it gets the reserve.
+    other = register(url, "basket", "10.0.0.3", 80)
+    assert listed(url, "basket") == {other}
     assert {replica.told("term") for replica in cluster} == {term}
     memory = metric(url, "process_resident_memory_bytes") / 2**20
     tell(f"{MAX_SERVICES:,} names; the leader takes {memory:.0f} MiB")
