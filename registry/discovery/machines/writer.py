@@ -134,6 +134,9 @@ class MachineWriter:
         ``word`` as their address, each of them gets a record, too. It covers only the
         services for which that machine has this address. ``mark`` becomes part of the
         record ids, so maintenances with different marks do not replace each other.
+
+        The names are resolved only now, so a machine that gets the address later has no
+        record.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)

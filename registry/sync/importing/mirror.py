@@ -210,7 +210,8 @@ class MarkedMirror[D](Mirror[D]):
     two are used only to select the instances to examine. Before each write, the copy is
     read again. That way, the import never replaces or ends a registration that the
     service itself has just made. An instance that has moved or ended is copied again
-    only if it is missing here and registers again at the source.
+    only if it is missing here and registers again at the source. So the import does not
+    bring back a copy whose exclusive address a new service has taken.
 
     A 200 response does not prove that a copy is there: the next copy may end or hide
     it. So new copies are read back before they are reported, and a copy that has
