@@ -8,6 +8,10 @@
 4. An index never goes back, and stands for one answer.
 5. A blocking read ends soon after its replica has shown a change to another client.
 6. In the end all sessions and lock-delays are over: see ``KeyClients.finish``.
+
+The simulation and chaos share this judge. A write that gets 500 or no response may take
+effect at any later time. If the search for a linearizable order gives up, that counts
+as a violation.
 """
 
 from bisect import bisect_left
