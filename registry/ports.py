@@ -69,8 +69,9 @@ class Consensus(Protocol):
     def may_apply(self, part: bytes) -> bool:
         """True if an entry that is not applied yet may contain the bytes ``part``.
 
-        This searches this replica's log. It is always True while the replica is
-        joining, as the log on its lost disk may have been longer.
+        This searches this replica's log. The result is always True while the replica is
+        joining: the replica may have lost its disk, and the log on that disk may have
+        been longer.
         """
 
     def view(self) -> ClusterView:
@@ -165,7 +166,7 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     expected_status: int = 0
     # The named check that the probe belongs to. It holds further options for the probe.
     check: NamedCheck | None = None
-    # The address that registered the check; empty if it is not known.
+    # The address of the client that registered the check; empty if it is not known.
     origin: str = ""
     # A second probe that runs at the same time. It is enough if one of the two passes.
     alternative: ProbeTarget | None = None
@@ -201,7 +202,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     body: str = ""
     # The unexpected HTTP status that ``cause`` mentions, or 0.
     wrong_status: int = 0
-    # How long the probe took inside a worker process, without the IPC. Otherwise 0.
+    # How long the probe took inside a worker process, without the IPC. It is 0 if the
+    # probe did not run in a worker.
     took_s: float = 0.0
     # True if the probe is inconclusive only because the registry's process was paused.
     # The probe is then retried soon.
@@ -212,10 +214,10 @@ class Prober(Protocol):
     """Makes probes of every kind."""
 
     def probe(self, target: ProbeTarget) -> Awaitable[ProbeResult]:
-        """Probe once. It ends soon after the target's timeout, and never raises.
+        """Run one probe, which ends soon after its timeout and never raises.
 
-        A probe in another process returns a plain future, which needs no task here.
-        Cancelling it drops the probe.
+        If the probe runs in another process, this returns a plain future, so no task is
+        needed. Cancelling the future drops the probe.
         """
 
 
@@ -238,7 +240,7 @@ class DutyObserver(TaskObserver, Protocol):
     def observe_hold(self) -> None:
         """Count one pause of evictions.
 
-        They pause if too many leases expire at once.
+        Evictions are paused if too many leases expire at once.
         """
 
     def observe_opinion(self, result: str) -> None:
@@ -253,7 +255,7 @@ class DutyObserver(TaskObserver, Protocol):
 
 
 class RoutingObserver(TaskObserver, Protocol):
-    """Counts picks, reports and transitions of breakers. It must not block."""
+    """Counts picks, reports and breaker transitions. It must not block."""
 
     def observe_pick(self, service: str, policy: str, count: int = 1) -> None:
         """Count ``count`` picks of a service's instances that used this policy."""

@@ -72,13 +72,13 @@ class CertificateExpiry:
                 )
 
     async def run(self) -> None:
-        """Check periodically until cancelled."""
+        """Check the certificates' expiry periodically, until cancelled."""
         while True:
             self.look(time.time())
             await asyncio.sleep(CHECK_EVERY_S)
 
     def problems(self) -> dict[str, str]:
-        """Describe each certificate that expires soon or has expired, by code."""
+        """Describe each expiring or expired certificate, by problem code."""
         return {
             f"{purpose}_certificate_ends": _in_words(lifetime)
             for purpose, lifetime in self._ending.items()

@@ -50,8 +50,8 @@ def memory_limits_bytes(root: Path) -> Iterator[int]:
         for name in ("memory.max", "memory.limit_in_bytes"):
             with suppress(OSError, ValueError):  # Without a limit, the file says "max".
                 yield int((folder / name).read_text())
-        # With cgroup v1, this file also has the limits of parent groups that are not
-        # visible in our mount, as on Amazon ECS.
+        # With cgroup v1, `memory.stat` also has the limits of parent groups, even if
+        # those groups are not visible in our mount, as on Amazon ECS.
         with suppress(OSError, ValueError):
             words = (folder / "memory.stat").read_text().split()
             yield int(words[words.index("hierarchical_memory_limit") + 1])

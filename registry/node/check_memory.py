@@ -1,9 +1,9 @@
 """Limits health check workers and idle TLS connections to the spare memory.
 
-Workers and idle connections only save CPU time, so they are given up before memory
-counts as low. Like the caches, the connections may use whatever memory is spare. The
-limit on idle TLS connections also applies to probes in flight, since each probe can
-hang while it holds a TLS connection.
+Workers and idle connections only save CPU time, so the replica releases them before it
+considers its memory low. Like the caches, the connections may use whatever memory is
+spare. The limit on idle TLS connections also applies to probes in flight, since each
+probe can hang while it holds a TLS connection.
 """
 
 import os
@@ -46,7 +46,7 @@ class CheckMemory:
         self.workers_bytes = 0
 
     def fit(self, limit_bytes: int, replica_bytes: int) -> Iterator[None]:
-        """Measure the workers, and release in steps whatever exceeds the limit."""
+        """Measure the workers, and free memory in steps until it fits the limit."""
         sizes = [self._measure(pid) for pid in self._pool.pids()]
         self.workers_bytes = sum(sizes)
         # Count each worker as at least WORKER_BYTES, since a worker that has just

@@ -1,9 +1,10 @@
 """The program of a health check worker, and how a replica starts it.
 
 A worker may start months after its replica, and its probes must still give the same
-results as the replica's. So it gets the replica's settings and module search path as
-they were at the replica's start, and the certificate authorities that the replica uses.
-It refuses to run if the installed code has been replaced since then.
+results as the replica's. So the worker gets the replica's settings and module search
+path as they were at the replica's start, and the certificate authorities that the
+replica uses. The worker refuses to run if the installed code has been replaced since
+the replica started.
 """
 
 import asyncio
@@ -54,7 +55,7 @@ class Setup(msgspec.Struct):
 
 
 def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
-    """Build a Setup with the current CA file. ``code`` is kept from ``former``."""
+    """Build a Setup with the current CA file, reusing ``former.code`` if given."""
     authorities = b""
     with suppress(OSError):  # The replica reports an unusable file elsewhere.
         if file := health.tls_ca_file or ssl.get_default_verify_paths().cafile:
@@ -63,7 +64,7 @@ def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
 
 
 def program_of(setup: Setup) -> Program:
-    """Return how to start a worker. Call this in the running event loop."""
+    """Return the command for starting a worker. Needs a running event loop."""
     has_uvloop = isinstance(asyncio.get_running_loop(), RepairedUvloop)
     loop = "uvloop" if has_uvloop else "asyncio"
     return Program(

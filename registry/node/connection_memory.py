@@ -1,9 +1,9 @@
 """Keeps the HTTP and xDS connections within the memory that is really left.
 
 A process hardly shrinks when connections close, but new connections reuse that memory.
-So the size of the process alone is no reason to close connections. They are closed when
-the process *grows* beyond a ceiling just below its memory limit, whether through
-connections or through the replicated state.
+So the size of the process alone is no reason to close connections. Connections are
+closed when the process *grows* beyond a ceiling just below its memory limit, whether
+through connections or through the replicated state.
 
 The HTTP port and the xDS port share this memory. The port whose largest client uses
 more memory closes connections first. To achieve that, the other port's allowance is
@@ -27,11 +27,11 @@ TRIM_EACH_S = 1.0
 # Connections are closed when the process grows beyond this share of its memory limit
 # (the ceiling). ``memory_budget`` evicts caches and traffic metrics before that.
 CEILING_SHARE = 0.93
-# Each port may always use this share of the memory limit, since closing more of its
-# connections would save little.
+# Each port's connections may always use this share of the memory limit. Closing
+# connections below this share would save little.
 LEAST_SHARE = 1 / 16
-# Connections are closed again only after the process has grown by this much. Less
-# growth is noise.
+# After connections were closed, more are closed only once the process has grown by this
+# much. Less growth is noise.
 GROWTH_BYTES = 1024**2
 # The memory used by one connection with an event stream, without and with TLS.
 PLAIN_BYTES, TLS_BYTES = 24_000, 80_000

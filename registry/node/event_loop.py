@@ -1,10 +1,10 @@
 """Chooses a replica's event loop: uvloop, unless that would kill the process.
 
 uvloop tries io_uring, and falls back if the call fails. But a seccomp filter may kill
-the calling process instead of failing the call. The filter in our systemd unit did so
-up to version 0.3.0, under a systemd that does not know io_uring, such as RHEL 8's. On
-such a system only the calling thread dies, so the replica would hang silently. uvloop
-has no setting that stops it from trying io_uring.
+the calling process instead of failing the call. Up to our release 0.3.0, the filter in
+our systemd unit did that if systemd did not know io_uring, as on RHEL 8. On such a
+system only the calling thread dies, so the replica would hang silently. uvloop has no
+setting that stops it from trying io_uring.
 """
 
 import asyncio
@@ -21,8 +21,8 @@ from registry.support.private_apis.uvloop_repair import RepairedUvloop
 TRIAL_S = 10
 # A child process runs this program to test whether using uvloop gets a process killed.
 # The program sets its own alarm, because a timeout in the parent may need a system call
-# that the seccomp filter also forbids. It also turns off core dumps, in case it is
-# killed.
+# that the seccomp filter also forbids. The program also turns off core dumps, in case
+# it is killed.
 _TRIAL = f"""
 import resource, signal
 signal.alarm({TRIAL_S})

@@ -19,20 +19,21 @@ import gc
 from collections.abc import Callable
 
 GROWTH_PERCENT = 10
-# A freeze happens when the catalog has grown by GROWTH_PERCENT. That growth is clamped
-# to between LEAST_GROWTH and MAX_GROWTH new registrations. Fewer than LEAST_GROWTH new
-# registrations do not slow a collection down, and more than MAX_GROWTH do.
+# A freeze happens when the catalog has grown by GROWTH_PERCENT. The required growth is
+# clamped to between LEAST_GROWTH and MAX_GROWTH new registrations. Fewer than
+# LEAST_GROWTH new registrations do not slow a collection down, but more than MAX_GROWTH
+# would.
 LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
 # The collector's thresholds for its three generations. Reference counting frees nearly
-# all garbage, so a collection mostly visits living objects, and 5,000 of them take
-# about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects per
+# all garbage, so a collection mostly visits living objects, and visiting 5,000 objects
+# takes about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects per
 # registration, and those objects are frozen before the second generation is collected.
 THRESHOLDS = (5_000, 10, 50)
 
 
 def tune() -> None:
-    """Collect the garbage of the imports, freeze the rest, and make collections rare.
+    """Collect the garbage from imports, freeze live objects, and collect less often.
 
     Call this before the catalog is read, because 100,000 instances would add 40 ms to
     the collection.
@@ -64,7 +65,7 @@ class Freezer:
         self._frozen_at = 0
 
     def look(self) -> None:
-        """Freeze if the catalog has grown enough."""
+        """Call ``gc.freeze`` if the catalog has grown enough."""
         count = self._registrations()
         growth = max(self._frozen_at * GROWTH_PERCENT // 100, LEAST_GROWTH)
         if count < self._frozen_at + min(growth, MAX_GROWTH):

@@ -32,7 +32,7 @@ def tls_of(health: HealthCheckConfig) -> ssl.SSLContext:
 
 
 def unusable_files(health: HealthCheckConfig) -> list[str]:
-    """Describe the files in the settings that cannot be used."""
+    """Describe each configured file that cannot be used."""
     try:
         tls_of(health)
     except ValueError as error:

@@ -74,7 +74,7 @@ async def _keys(issuer: Issuer, pod: Pod | None) -> _Keys:
     if not is_https(found.jwks_uri):
         raise ValueError(f"{where} has no jwks_uri with https://: set keys_url")
     if urlsplit(found.jwks_uri).netloc != urlsplit(where).netloc:
-        token = ""  # Send the token only to a server that the tokens file names.
+        token = ""  # Send the token only to a server that is named in the tokens file.
     return await _get(found.jwks_uri, _Keys, token, tls)
 
 

@@ -45,11 +45,11 @@ _log = structlog.stdlib.get_logger("registry.node.issuer_keys")
 
 
 class _Stored(msgspec.Struct):
-    """The content of the file, as JSON.
+    """The content of the file of cached keys, as JSON.
 
-    A source is ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` names the source that
-    last had keys for each issuer. ``crc32`` covers the compact JSON of
-    ``[issuers, last_sources]``.
+    A source is ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` maps each issuer to the
+    source that last had keys for it. ``crc32`` covers the compact JSON of ``[issuers,
+    last_sources]``.
     """
 
     version: Literal[1]
@@ -73,9 +73,9 @@ class _Schedule:
 
 
 class IssuerKeys:
-    """Fetches and stores the issuers' keys.
+    """Fetches and stores the public keys of the JWT issuers.
 
-    Invariant: the gate's key sets hold the usable keys of ``_published``.
+    Invariant: the key sets in ``gate`` contain the usable keys from ``_published``.
     """
 
     def __init__(
@@ -94,8 +94,8 @@ class IssuerKeys:
         self._has_caught_up = has_caught_up
         self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
         self._published: dict[KeySource, Published] = {}
-        # The empty content counts as saved, because no file is needed while there are
-        # no keys.
+        # Treat the initial, empty content as already saved, because no file is needed
+        # while there are no keys.
         self._saved = self._content()
         self._saving = asyncio.Lock()
         self._fetched = asyncio.Event()
@@ -111,8 +111,8 @@ class IssuerKeys:
     def _kept(self) -> tuple[Issuer, ...]:
         """The issuers whose keys must be kept.
 
-        Until the replica has caught up, that is every declared issuer, because the log
-        entries about tokens that are not applied yet may need any issuer.
+        Until the replica has caught up, that is every declared issuer, because a log
+        entry that is not applied yet may add a token for any issuer.
         """
         tokens = self._gate.tokens
         if tokens is None or self._has_caught_up():
@@ -149,7 +149,7 @@ class IssuerKeys:
                         await wanted.wait()
 
     def problems(self) -> dict[str, str]:
-        """Map each problem code to the reasons why keys cannot be fetched."""
+        """Map each problem code to the reasons why public keys cannot be fetched."""
         found = defaultdict(list)
         for issuer in self._issuers:
             if failure := self._schedules[issuer].failure:
@@ -164,7 +164,10 @@ class IssuerKeys:
         return {"registry_issuer_keys": keys}
 
     def _follow_issuers(self) -> bool:
-        """Drop the keys that no issuer needs. Return True if the file must be saved."""
+        """Drop the public keys that no issuer needs.
+
+        Return True if the file of cached keys must be saved.
+        """
         issuers, logins = self._kept, self._logins
         former = logins.last_sources
         in_force = {issuer.name: logins.source_in_force(issuer) for issuer in issuers}
@@ -271,7 +274,7 @@ class IssuerKeys:
             _log.warning("Cannot store keys", file=str(self._file), reason=str(error))
 
     async def _save(self) -> None:
-        """Write the file if its content has changed. Raises OSError."""
+        """Write the file of cached keys if its content has changed. Raises OSError."""
         async with self._saving:
             content = self._content()
             if content != self._saved:

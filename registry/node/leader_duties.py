@@ -64,7 +64,8 @@ class Duties(Listener):
     ) -> None:
         """``max_probes`` limits the probes that run at the same time.
 
-        ``workers`` make the leader's scheduled checks in place of ``prober``.
+        If ``workers`` is given, they run the leader's scheduled checks instead of
+        ``prober``.
         """
         self._catalog = context.catalog
         self._clock = context.clock

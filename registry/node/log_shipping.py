@@ -1,4 +1,4 @@
-"""Builds the log shipper from the settings: a sink, and a disk buffer (spool)."""
+"""Builds the log shipper's sink and disk buffer (spool) from the settings."""
 
 import importlib
 from collections.abc import Callable
@@ -70,7 +70,7 @@ def refused_login(config: Config) -> RefusedLogin:
 
 
 def begin(config: Config) -> Shipper | None:
-    """Collect every log line from now on; they are sent once the shipper starts."""
+    """Start collecting log lines. They are sent once the shipper starts."""
     transport = transport_of(config.hana)
     if not transport:
         return None

@@ -1,4 +1,4 @@
-"""Finds this process's memory limit, and sizes the key store and Raft log to fit.
+"""Finds this process's memory limit, and fits the key-value store and Raft log in it.
 
 All replicas hold the same keys, so a store that outgrows their memory would crash all
 of them at once, and again at each start. ``memory_budget`` divides the remaining memory
@@ -17,13 +17,13 @@ from registry.state.keys.limits import MIB
 OTHER_BYTES, FULL_STORE_BYTES = 256 * MIB, 2048 * MIB
 MIN_ROOM_PCT = 1
 # A replica holds its Raft log in memory, so the log's size limits depend on the memory
-# limit. They are smallest at a memory limit of SHORTEST_LOG_AT_BYTES, and grow in
-# proportion up to LONGEST_LOG_AT_BYTES.
+# limit. The log is shortest at a memory limit of SHORTEST_LOG_AT_BYTES. It grows in
+# proportion to the memory limit, until that reaches LONGEST_LOG_AT_BYTES.
 SHORTEST_LOG_AT_BYTES, LONGEST_LOG_AT_BYTES = 256 * MIB, 2048 * MIB
 
 
 def room_for_keys_pct(limit_bytes: int) -> int:
-    """Return the percentage of the key-value store's limits that fits in memory."""
+    """Return what percentage of a full key-value store fits in memory."""
     fitting_pct = 100 * (limit_bytes - OTHER_BYTES) // FULL_STORE_BYTES
     return min(100, max(MIN_ROOM_PCT, fitting_pct))
 
@@ -40,15 +40,15 @@ def log_limits(limit_bytes: int) -> Limits:
 
 
 def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
-    """Return the lowest of the machine's memory, cgroup limits and the setting."""
+    """Return the lowest of: the machine's memory, cgroup limits, ``setting_mib``."""
     of_machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min(of_machine, setting_mib * MIB or of_machine, *memory_limits_bytes(root))
 
 
 def planned_bytes(limit_bytes: int, root: Path = Path("/")) -> int:
-    """Return the memory size from which caches, workers and the log are sized.
+    """Return the amount of memory to plan for caches, workers and the log.
 
-    A soft limit (``MemoryHigh``) lowers this size. A soft limit never kills a replica,
-    so it does not reduce the room for keys.
+    A soft limit (``MemoryHigh``) lowers this amount. The soft limit does not shrink the
+    key-value store, though, because it never kills a replica.
     """
     return min([limit_bytes, *memory_high_bytes(root)])

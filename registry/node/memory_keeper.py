@@ -18,8 +18,8 @@ from registry.routing.canaries.verdicts.comparisons import is_running
 from registry.routing.traffic.meter import TrafficMeter
 from registry.support.bounded_map import BoundedMap
 
-# The interval between memory checks. It must be short, since a busy replica's growth in
-# this time has to fit into the memory that the budget leaves free.
+# The interval between memory checks. It must be short: whatever a busy replica
+# allocates between two checks has to fit into the memory that the budget leaves free.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
 # While a snapshot is loaded next to the old state, the process may grow to this share
@@ -27,9 +27,9 @@ TRIM_EACH_S = 10.0
 # below ``quota_guard.RELIEVED_SHARE``.
 BOTH_STATES_SHARE = 0.8
 
-# glibc keeps freed memory, and Python cannot use that for its small objects.
-# ``malloc_trim`` returns that memory to the kernel. Other C libraries do so by
-# themselves.
+# glibc keeps freed memory instead of releasing it, and Python cannot reuse that memory
+# for its small objects. ``malloc_trim`` returns it to the kernel. Other C libraries
+# return freed memory by themselves.
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 log = structlog.get_logger()
@@ -51,7 +51,7 @@ def resident_bytes() -> int | None:
 
 
 def lacks_room_for_snapshot(limit_bytes: int) -> bool:
-    """True if memory is too short to hold a snapshot's state beside the old state."""
+    """True if memory is too low to load a snapshot beside the current state."""
     used_bytes = resident_bytes() or 0
     if lacks_room := used_bytes > BOTH_STATES_SHARE * limit_bytes:
         log.warning(
@@ -132,7 +132,8 @@ class MemoryKeeper:
     def make_room(self) -> Iterator[None]:
         """Free memory in steps, before a snapshot is loaded next to the current state.
 
-        Most traffic metrics are reset after a snapshot anyway.
+        Evicting traffic metrics loses little, because loading a snapshot resets most of
+        them anyway.
         """
         yield from self._free_replaced()
         if self._resident_bytes > self.budget.limit_bytes / 3:
@@ -157,7 +158,7 @@ class MemoryKeeper:
         return Worth.RUNNING if has_instances else Worth.DOWN
 
     def problems(self) -> tuple[str, ...]:
-        """Return the code for `degraded`, if the replica is close to its limit."""
+        """Return problem codes for `degraded` if memory is close to its limit."""
         short = () if self._guard is None else self._guard.problems()
         return ("memory_low", *short) if self.budget.is_low else short
 

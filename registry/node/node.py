@@ -104,8 +104,8 @@ EXIT_START_REFUSED = 1
 START_OVER = -1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
-# The replica's status (``Vitals``) lists at most this many instances that only some
-# replicas can reach.
+# Some instances are reachable from only a part of the replicas. The replica's status
+# (``Vitals``) lists at most this many of those instances.
 MAX_PARTLY_REACHABLE = 10
 
 log = structlog.get_logger()
@@ -169,7 +169,7 @@ async def _comes_first[T](event: asyncio.Event, other: asyncio.Future[T]) -> boo
 
 
 def _end_start(shipper: Shipper | None) -> NoReturn:
-    """Exit during startup, which can take long with a large log.
+    """Exit without finishing the startup, which can take long with a large log.
 
     No client uses this replica yet, and it can be killed at any moment without a loss.
     """
@@ -184,7 +184,8 @@ async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None
     """Start one replica. If that is refused, log the reason and return None."""
     began_s = time.monotonic()
     log.info("Configuration in force", settings=in_force(config))
-    # Tune the collector before the disk is read, which creates most of our objects.
+    # Tune the garbage collector first, because loading the data from disk creates most
+    # of our objects.
     garbage.tune()
     try:
         node = RegistryNode(config, shipper)
@@ -383,8 +384,8 @@ class RegistryNode:
         """Hand leadership over, let clients go elsewhere, and close everything.
 
         Clients have ``connection_drain_seconds`` to send a last request on each
-        connection. Setting ``hurry`` ends that time early. The time is skipped if there
-        is no other replica to go to.
+        connection. Setting ``hurry`` ends that time early. This wait is skipped if
+        there is no other replica that the clients could go to.
         """
         drain_s = self._config.connection_drain_seconds
         if (
@@ -648,7 +649,7 @@ class RegistryNode:
         return (*self.duties.problems(), *scarce, *shipping, *self._reasons())
 
     def _reasons(self) -> dict[str, str]:
-        """Return what is wrong with keys, tokens and certificates, by code."""
+        """Describe the problems with key files, tokens and certificates, by code."""
         return (
             self.protection.problems()
             | self._issuer_keys.problems()

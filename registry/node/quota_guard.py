@@ -6,7 +6,7 @@ than ``quotas.memory_model`` predicts.
 
 Every replica must also store the writes that the others accept. So all replicas lower
 their quotas while any member reports ``SHORT``. For the same reason, a read replica
-that has more memory than the member that feeds it uses that member's smaller quota.
+uses its feeder's smaller quota if the feeder has less memory.
 """
 
 from collections.abc import Callable
@@ -18,11 +18,11 @@ from registry.limits.quotas.memory_model import MIB, quota_bytes, state_bytes
 from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
-# A memory shortage begins when the use exceeds SHORT_SHARE of the limit, and ends when
-# the use falls below RELIEVED_SHARE. Caches, traffic metrics and connections do not
-# count, as they can be dropped.
+# A memory shortage begins when the usage exceeds SHORT_SHARE of the limit, and ends
+# when the usage falls below RELIEVED_SHARE. Caches, traffic metrics and connections do
+# not count, as they can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# Memory use must stay low for this long before the quota is restored, since the use
+# Memory usage must stay low for this long before the quota is restored, since usage
 # fluctuates with the number of connections. If the quota were restored at each brief
 # dip, a client that leaks data could keep writing, and `registry doctor` would miss the
 # shortage.
@@ -56,7 +56,7 @@ class QuotaGuard:
         self._short_until_s = -inf
 
     def problems(self) -> tuple[str, ...]:
-        """Return the code for `degraded`, which is also sent to the other members."""
+        """Return the problem code for `degraded`. The other members also get it."""
         return (SHORT,) if self._is_short else ()
 
     def would_lower(self, used_bytes: int) -> bool:

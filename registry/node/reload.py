@@ -50,11 +50,11 @@ class Reload:
         read_now: Callable[[], None],
         problems: Callable[[], Mapping[str, str]],
     ) -> None:
-        """``load`` reads the settings as a start would, and raises ConfigMistakes.
+        """``load`` reads the settings as at startup, and may raise ConfigMistakes.
 
         ``read_now`` reads changed files, in any thread. ``problems`` maps each problem
-        code to what is wrong with a file. It is called on the event loop, so it may
-        read state that is not thread-safe.
+        code to what is wrong with a file. ``problems`` is called on the event loop, so
+        it may read state that is not thread-safe.
         """
         self._config = config
         self._load = load
@@ -63,7 +63,7 @@ class Reload:
         self._marks = self._look((*READ_AGAIN, *READ_ONCE))
 
     async def run(self, asked: asyncio.Event) -> None:
-        """Read the files each time when ``asked`` is set, until cancelled."""
+        """Reload the files whenever ``asked`` is set, until cancelled."""
         while True:
             await asked.wait()
             asked.clear()

@@ -127,7 +127,7 @@ class Replication:
     """
 
     def __init__(self, config: Config) -> None:
-        """Lock the directory and read keys. Raises StartRefused."""
+        """Lock the data directory and read the Raft keys. Raises StartRefused."""
         cluster = config.cluster
         directory = Path(cluster.data_dir)
         self._lock = _locked(directory, is_needed=not cluster.read_replica)
@@ -211,7 +211,7 @@ class Replication:
         return found
 
     def file_problems(self) -> dict[str, str]:
-        """Return what is wrong with our Raft key or certificate, by code."""
+        """Describe the problems with our Raft key or certificate, by problem code."""
         links = self.links
         # Leave out an expired certificate, which `certificate_expiry` reports.
         flaw = "" if EXPIRED in links.flaw else links.flaw
@@ -257,7 +257,7 @@ _GAUGES = {
 
 
 def _locked(directory: Path, *, is_needed: bool) -> DirectoryLock:
-    """Lock the data directory. A read replica does not need a writable one."""
+    """Lock the data directory. For a read replica, it need not be writable."""
     try:
         _make_parents(directory)
         prepare_directory(directory)
@@ -282,14 +282,14 @@ def _make_parents(directory: Path) -> None:
 
 
 def _is_at_home(directory: Path) -> bool:
-    # `Path.home` raises this if the user has no home directory.
+    # `Path.home` raises RuntimeError if the user has no home directory.
     with suppress(RuntimeError):
         return directory.is_relative_to(Path.home())
     return False
 
 
 def unusable_files(cluster: ClusterSettings) -> list[str]:
-    """Describe the files and folders in the settings that cannot be used."""
+    """Describe each configured file or folder that cannot be used."""
     mistakes = []
     try:
         read = Credentials(_security(cluster), _link_id(cluster), lambda *_: None)

@@ -44,8 +44,8 @@ class Routing:
         ``incarnation`` is new at each start of this replica, and is part of pick ids.
         ``strategy`` and ``has_breakers`` are the defaults for services whose policy
         does not set them. ``check_soon(key)`` schedules an early health check of an
-        instance, if this replica leads. ``steady_s()`` returns how long the replica has
-        kept up with the log without a break.
+        instance, if this replica is the leader. ``steady_s()`` returns how long the
+        replica has kept up with the log without a break.
         """
         self.leases = leases = PickLeases(context.view().node_id, incarnation)
         self._gatherer = OutcomeGatherer(context, leases, is_enabled=has_breakers)

@@ -27,8 +27,8 @@ _log = structlog.stdlib.get_logger("registry.node.signals")
 class Signals:
     """Turns signals into events. Signals are queued until there is an event loop.
 
-    ``stop`` is set by the first signal to stop, ``hurry`` by the second, and ``reload``
-    by each SIGHUP.
+    ``stop`` is set by the first stop signal, ``hurry`` by the second stop signal, and
+    ``reload`` by each SIGHUP.
     """
 
     def __init__(self) -> None:

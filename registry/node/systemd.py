@@ -15,10 +15,10 @@ from registry.ports import ClusterView
 from registry.replication.readiness import degraded, is_leader_silent
 
 EACH_S = 5.0
-# The watchdog timeout, which equals that of the liveness probe in
-# k8s/base/statefulset.yaml. The replica sets the timeout at runtime. If the unit file
-# set it, an older release that runs under the same unit would be killed, because it
-# sends no pings.
+# The watchdog timeout. It equals the time limit of the liveness probe in
+# k8s/base/statefulset.yaml. The replica sets the timeout at runtime, instead of leaving
+# that to the unit file. Otherwise systemd would kill an older release that runs under
+# the same unit, because older releases send no pings.
 HANGS_AFTER_S = 60
 
 

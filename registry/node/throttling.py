@@ -24,7 +24,7 @@ class Throttling:
         self.latest: CpuLimit | None = None
 
     async def run(self) -> None:
-        """Take samples until cancelled. The limit may change at any time."""
+        """Sample the CPU limit, which may change at any time, until cancelled."""
         while True:
             self.look(asyncio.get_running_loop().time())
             await asyncio.sleep(LOOK_EVERY_S)

@@ -72,7 +72,7 @@ class WatchedFiles:
             self._changed()
 
     async def run(self, every_s: float = CHECK_EVERY_S) -> None:
-        """Check periodically until cancelled.
+        """Check the files periodically, until cancelled.
 
         The checks run in a thread: ten thousand tokens take seconds to read, and a
         volume may hang. A leader that blocked its event loop for that long would be
@@ -176,7 +176,7 @@ class Protection:
             )
 
     def problems(self) -> dict[str, str]:
-        """Return file problems and certificates that expire soon, by code."""
+        """Describe unusable files and expiring certificates, by problem code."""
         return self._problems | self._refused | self.expiry.problems()
 
     def look(self) -> None:
@@ -185,7 +185,7 @@ class Protection:
             watched.look()
 
     def read_now(self) -> None:
-        """Read all changed files at once, even files that have just been written."""
+        """Reload all changed files now, even files that have just been written."""
         for watched in self._watched:
             watched.read_now()
 
@@ -233,7 +233,10 @@ class Protection:
     def watch(
         self, files: list[Path], problem: str, renew: Callable[[], None]
     ) -> WatchedFiles:
-        """Call ``renew`` after a change, and report its ValueError as ``problem``."""
+        """Call ``renew`` when ``files`` change.
+
+        A ValueError is shown as ``problem``.
+        """
 
         def changed() -> None:
             try:
@@ -254,7 +257,7 @@ class Protection:
 
 
 def unusable_files(config: Config) -> list[str]:
-    """Describe the files in the settings that cannot be used."""
+    """Describe each configured file that cannot be used."""
     only_tokens = msgspec.structs.replace(config, tls=TlsConfig())
     only_certificates = msgspec.structs.replace(config, auth=AuthConfig())
     mistakes = []

@@ -60,7 +60,8 @@ class Context(ServerContext):
     # Returns the codes of this replica's problems that are unrelated to the cluster's
     # state. They are reported as ``degraded``.
     problems: Callable[[], tuple[str, ...]]
-    # For protocols that open their own port. The HTTP port already has TLS.
+    # The TLS certificates, for protocols that open their own port. The HTTP port
+    # already has TLS.
     certificates: Certificates | None
 
     @cached_property

@@ -9,8 +9,8 @@ check again, one of two things happens:
 2. Otherwise the check becomes a TCP check of its port. Refusing the write would keep a
    live instance unlisted, and dropping the check could keep a dead instance listed.
 
-This happens before the command is written to the log, so older replicas need no support
-for it.
+The check is changed before the command is written to the log, so older replicas need
+not support any of this.
 """
 
 from collections.abc import Callable, Sequence

@@ -232,13 +232,13 @@ class HostAddresses(Listener):
         if not self._is_used.is_set():
             return
         former = [key for host in self._hosts.values() for key in host.instances]
-        # The scan starts at the end of the list, so it adds the new keys before it
-        # removes the keys in ``former``.
+        # The scan starts at the end of the list, so it adds the new instances before it
+        # removes those in ``former``.
         own = self._catalog.instances.own_keys()
         self._scan.begin(former + own + self._catalog.remote_keys())
 
     async def run(self) -> None:
-        """Look names up, until cancelled."""
+        """Resolve host names, until cancelled."""
         await self._is_used.wait()
         resolver = self._make_resolver()
         try:

@@ -62,7 +62,7 @@ def app_protocol_of(one: Registration) -> AppProtocol:
 
 
 def implied_metadata(one: Registration) -> dict[str, str]:
-    """Return extra metadata that states the scheme and protocol the checks imply.
+    """Return metadata for the scheme and protocol that are implied by the checks.
 
     A copy in another datacenter has no checks, so it needs this metadata.
     """

@@ -36,8 +36,8 @@ class Scope:
         """Return the registrations for a wanted id: live ones first, then ended ones.
 
         There are several if the scope covers services of several tokens, or if a
-        lagging replica chose the id for one of them. Among both the live and the ended
-        ones, registrations with a substitute id come last.
+        lagging replica chose the id for one of them. Within each of the two groups,
+        registrations with a substitute id come last.
         """
         found = self._standing_for(wanted, self.catalog.last_holder)
         if len(found) > 1:
@@ -50,7 +50,7 @@ class Scope:
         return found[0] if found else None
 
     def registrations(self, wanted: str) -> list[Registration]:
-        """Return the ``holders`` that are still registered."""
+        """Like ``holders``, but only the registrations that have not ended."""
         return self._standing_for(wanted, self.catalog.registration)
 
     def _standing_for(
@@ -103,12 +103,15 @@ class Scope:
 
 
 def wanted_id(registration: Registration) -> ServiceId:
-    """Return the id that a registration would have without other tokens' services."""
+    """Return the id that a registration would have had, had the id been free.
+
+    The actual id differs if another token's service was already using that id.
+    """
     return ServiceId(stands_for(registration) or registration.service_id)
 
 
 def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
-    """Return the annotations that link a substitute id to the wanted id.
+    """Return the annotations that record the wanted id behind a substitute id.
 
     They let a lookup of the wanted id find the registration.
     """

@@ -12,10 +12,10 @@ from registry.wire.fields import NAME
 def absent(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Sequence[str]:
-    """Return the services to record as looked up, for a name that has no instances.
+    """Return which services to record for a lookup that found no instances.
 
-    These are the services with that name, in any letter case, that have lost their
-    instances. If there are none, return the name itself if it is valid.
+    These are the services that have lost their instances and match ``name`` in any
+    letter case. If there are none, return the name itself if it is valid.
     """
     if vanished := [*filter(may_see, vanished_as(catalog, name))]:
         return vanished
@@ -23,7 +23,10 @@ def absent(
 
 
 def vanished_as(catalog: Catalog, name: str, claim: str = SPELLING) -> list[str]:
-    """Return the services with this name, in any case, that list no instance now."""
+    """Return the services with this name that have no listed instance now.
+
+    The name is compared case-insensitively.
+    """
     spelled, seniors_of = catalog.outages.spelled(name), catalog.claims.seniors_of
     return [one for one in spelled if not (seniors_of(one) or seniors_of(one, claim))]
 

@@ -91,7 +91,7 @@ class Permissions:
         return None if self.covers_all() else self.services()
 
     def pod_at(self, host: str) -> str:
-        """Return the pod that the token names, if the request came from this host.
+        """Return the pod named in the token, if the request came from ``host``.
 
         Any client may register any host, so only the source of the connection shows
         that the address is the pod's own.
@@ -103,7 +103,7 @@ class Permissions:
         """Give a registration's probes no more access than this client has.
 
         This also applies to checks that the request did not change, because the client
-        may have changed the host that they probe.
+        may have changed the host that those checks probe.
         """
         checks = request.checks
         if not all(check.only_reads for check in checks):
@@ -142,9 +142,9 @@ async def current_formers(
     permissions: Permissions,
     deadline_s: float,
 ) -> list[Registration]:
-    """Catch up with the cluster, and return the possible origins of ``sent``.
+    """Return the stored registrations that ``sent`` may be based on.
 
-    These are the stored registrations that ``sent`` may be based on.
+    This catches up with the cluster first.
     """
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, permissions.covers)
@@ -187,7 +187,8 @@ class BaseWriter:
                 request, self.context, self.permissions, self.warn, self.deadline_s
             )
         # Only a client that may register all services may replace other services at its
-        # address. Services without a port share no address.
+        # address. A service without a port never counts as having the same address as
+        # another service.
         permissions = self.permissions.if_narrow()
         may_replace = may_replace and request.port != 0 and permissions is None
         before = self.catalog.registration(request.service_id or "")
@@ -207,9 +208,9 @@ class BaseWriter:
             and before.origin != confined.origin
             and _keeps_probe(request, before)
         ):
-            # This client did not send the stored probe, so do not give the probe this
-            # client's access. Another client may have pointed the probe at this
-            # client's private pages.
+            # This client did not send the stored probe, so the probe must not inherit
+            # this client's network access. Another client may have pointed the probe at
+            # this client's private URLs.
             confined = replace(confined, origin="")
         service_id, _ = await self.registrar.register(
             confined,
@@ -252,9 +253,10 @@ def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
 def by_our_rule(
     field: str, value: object, sent_as: str, warn: Warn = ignore, peer: str = ""
 ) -> Any:
-    """Check a value as ``POST /register`` checks this field. Raises InvalidField.
+    """Validate a value like ``field`` of ``POST /register``. Raises InvalidField.
 
-    ``sent_as`` is the protocol's name of the field; ``peer`` the client's address.
+    ``sent_as`` is the field's name in the client's protocol. ``peer`` is the client's
+    address.
     """
     reading = registration.Registering({}, warn=warn, peer=peer)
     return _OUR_RULES[field](value, sent_as, reading)

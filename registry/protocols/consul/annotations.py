@@ -1,8 +1,9 @@
 """The keys under which Consul's extra values are stored in ``annotations``.
 
 Consul's clients send some values and expect them back, but the catalog has no fields
-for them. These values go into ``Registration.annotations``. The keys are stored in the
-Raft log, so they must never change. A key is left out if its value is the default.
+for them. These values go into ``Registration.annotations``. The annotation keys are
+stored in the Raft log, so they must never change. An annotation is left out if its
+value is the default.
 """
 
 import orjson
@@ -24,7 +25,7 @@ FOLLOWS_NODE = "consul.follows_node"
 # Terraform replaces a node whose address comes back in another letter case.
 SPELLING = "consul.spelling"
 # The node's ID, and its tagged addresses as a JSON object. Only the registration that
-# represents the node itself has these two keys.
+# represents the node itself has these two annotations.
 NODE_ID = "consul.node_id"
 NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
 # The service's tagged addresses, as a JSON object:

@@ -37,8 +37,8 @@ _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
 # Go's client adds its configured datacenter to every request, and `consul watch` tests
-# its connection with this path. This path therefore accepts the name of a linked
-# datacenter. As in Consul, the response still describes the local agent.
+# its connection with this path. This path therefore accepts a linked datacenter in its
+# query. As in Consul, the response still describes the local agent.
 _OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"
@@ -85,7 +85,7 @@ def other_datacenter(request: Request, own: str) -> tuple[str, str]:
 
 
 def no_path(option: str, asked: str, own: str, catalog: Catalog) -> InvalidField:
-    """Return the error for a request that another datacenter would have to answer."""
+    """Return the error for a request that is meant for another datacenter."""
     why = f"this registry is {own} (SERVICE_REGISTRY_DATACENTER), and has no such link"
     if catalog.failovers.has_link(asked.lower()):
         why = NOT_COPIED
@@ -176,8 +176,8 @@ def error_response(
     response = plain_error(error, status, text)
     if status == 500 and reads_keys:
         # Spring treats this response as an empty folder, and continues to watch from
-        # its index. Without an index, Spring would send index=-1 forever and never get
-        # its keys.
+        # the index in the response. Without an index, Spring would send index=-1
+        # forever and never get its keys.
         response.headers[INDEX_HEADER] = "1"
     return response
 
@@ -188,7 +188,7 @@ def missing_feature(path: str) -> str:
 
 
 def feature_of(path: str) -> str:
-    """Like ``missing_feature``, but also name keys, sessions and transactions."""
+    """Like ``missing_feature``, but also covers keys, sessions and transactions."""
     return _OF_KEYS.get(_first_part(path)) or missing_feature(path)
 
 

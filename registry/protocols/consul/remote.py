@@ -57,9 +57,9 @@ def refuse_node(catalog: Catalog, node: str, may_see: Callable[[str], bool]) -> 
 def _stand_ins(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Iterator[Registration]:
-    """Yield the other datacenters' failover instances whose id or node may be ``name``.
+    """Yield the stand-ins (failover instances) whose id or node may be ``name``.
 
-    They have the names that Consul's clients see (``as_seen``).
+    Each is yielded with the names that Consul's clients see (``as_seen``).
     """
     base, _, there = name.rpartition(".")
     if not (base and catalog.failovers.has_link(there)):

@@ -8,7 +8,7 @@ from registry.routing.callers.lookups import DNS, Lookups, with_tags
 
 # At most this many queries for nonexistent names are recorded per second. All protocols
 # share one table of lookups, and a flood of such queries should fill only a tenth of
-# it.
+# that table.
 MAX_UNKNOWN_PER_S = 1_000
 
 # The name, the query type, the client, and the kind of answer. The kind is included so

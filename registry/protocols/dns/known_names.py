@@ -36,7 +36,7 @@ class KnownNames[T]:
     def put(self, name: bytes, meaning: T, sources: set[str]) -> None:
         """Cache the meaning of a name that is not cached yet."""
         self._sources[name] = tuple(sources)
-        # Doubled, because the meaning holds its own copies of parts of the name.
+        # The size is doubled, because `meaning` stores parts of the name a second time.
         size_bytes = 2 * getsizeof(name)
         for source in sources:
             self._dependents.setdefault(source, set()).add(name)

@@ -60,8 +60,8 @@ class ServiceRecords:
     is_unknown: bool
     # The hosts of the instances, up to ``MAX_FOLLOWED``.
     hosts: Hosts = ()
-    # The hosts that are names rather than IP addresses, and what they resolved to at
-    # version ``hosts_version`` of ``HostAddresses``.
+    # `named` has the hosts that are names rather than IP addresses. `resolved` has the
+    # addresses of those names, as of version `hosts_version` of `HostAddresses`.
     named: Hosts = ()
     resolved: tuple[Addresses | None, ...] = ()
     hosts_version: int = 0
@@ -269,5 +269,5 @@ class Listings:
 
 @lru_cache(1_024)
 def _in_lower_case(tags: tuple[str, ...]) -> frozenset[str]:
-    # Fold the case as for query names: DNS folds only ASCII letters.
+    # Lower-case only ASCII letters, as DNS does with the names in queries.
     return frozenset(tag.encode().lower().decode() for tag in tags)

@@ -1,4 +1,4 @@
-"""Finds the nodes that Consul's ``catalog/nodes`` lists, by a DNS name.
+"""Looks up nodes by DNS name. These are the nodes of Consul's ``catalog/nodes``.
 
 Each instance and each machine record contributes a description of one node. For most
 instances, the node's name and address are simply the instance's host. To save memory,
@@ -26,7 +26,8 @@ from registry.state.catalog.records import instance_key
 from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote, link_name
 
-# Annotations that Consul's API writes. They are stored in the log, and never change.
+# The keys of annotations that Consul's API writes. These keys are stored in the Raft
+# log, so they never change.
 _NODE = "consul.node"
 _NODE_ADDRESS = "consul.node_address"
 _TAGGED_ADDRESSES = "consul.node_tagged_addresses"
@@ -37,9 +38,9 @@ _PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
 class Rank(IntEnum):
     """Decides between descriptions of the same node: the lowest rank wins.
 
-    The order is the same as in our Consul API. It ensures that a token for some
-    services cannot change the address of a node that was registered with a token for
-    all services.
+    The order is the same as in our Consul API. If a node was registered with a token
+    for all services, this order stops a token for only some services from changing the
+    node's address.
     """
 
     RECORD_FOR_ALL = 0
@@ -99,9 +100,9 @@ class NodeNames:
         """Rebuild the index after the catalog was replaced by a snapshot."""
         catalog = self._catalog
         records = [instance_key(r.registration) for r in catalog.machines.find()]
-        # The scan starts at the end of this list, so it adds the new keys before it
-        # removes the old keys. A host that is in both catalogs therefore keeps its
-        # resolved addresses.
+        # The scan starts at the end of this list, so it adds the new catalog's
+        # instances before it removes the old catalog's. A host that is in both catalogs
+        # therefore keeps its resolved addresses.
         own = catalog.instances.own_keys()
         self.scan.begin([*self._by_key, *own, *catalog.remote_keys(), *records])
 

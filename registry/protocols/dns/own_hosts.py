@@ -66,7 +66,7 @@ class OwnHosts:
                 self._dependents.pop(label, None)
 
     def changed(self, name: str) -> None:
-        """Resolve again the hosts that may depend on this service, node or host."""
+        """Re-resolve the hosts that may depend on this service, node or host."""
         if self._dependents:
             for host in self._dependents.pop(_labels_of(name)[0], ()):
                 self.look_up(host)

@@ -66,7 +66,7 @@ _CLASSES = (dns.rdataclass.IN, dns.rdataclass.ANY)
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """A query without its name: the type, and how the client wants the answer."""
+    """A DNS query without its name: the record type, and the answer's options."""
 
     type: int
     # The number of bytes that must follow the labels of the name.

@@ -41,15 +41,15 @@ _PRIORITY = 1
 
 
 class Ring:
-    """A circular list of records. A message takes as many as fit, from any start."""
+    """A circular list of records, from which any consecutive range can be taken."""
 
     __slots__ = ("_bytes", "_starts", "count")
 
     def __init__(self, records: Sequence[bytes]) -> None:
         self.count = len(records)
         self._bytes = b"".join(records)
-        # The byte offset of each record. The list of records is counted twice, so that
-        # a range can wrap around its end.
+        # The byte offset of each record, as if the list of records were stored twice in
+        # a row. A range of records can thus wrap around the end of the list.
         self._starts = array("I", accumulate([*map(len, records)] * 2, initial=0))
 
     @property
@@ -71,7 +71,7 @@ _EMPTY = Ring(())
 
 
 class RecordSet:
-    """The records that answer one question. Each answer starts one record later.
+    """The records that answer one question, rotated by one for each answer.
 
     ``additional`` is empty, or has the address of each SRV record's target.
     """
@@ -160,9 +160,9 @@ def _scale_of(weights: set[float]) -> float:
     """Return the factor by which to multiply instance weights to get SRV weights.
 
     HAProxy divides SRV weights by 256, so the factor must be large enough for the
-    weights' ratio to survive that. The factor should be no larger than that, because
-    large weights hurt nginx: after a failure, an instance regains only one unit of
-    weight per call, and a consistent hash needs 160 points per unit.
+    weights' ratio to survive that. The factor should be no larger than necessary,
+    because large weights hurt nginx: after a failure, an instance regains only one unit
+    of weight per call, and a consistent hash needs 160 points per unit of weight.
 
     Reduce the weights to lowest terms, and let the largest be n. The smallest SRV
     weight that HAProxy reads as n is 256 (n - 1) + 1. So 1 : 1 stays 1 : 1, and 1 : 3

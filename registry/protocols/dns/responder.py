@@ -15,8 +15,8 @@ from registry.protocols.dns.zone import Lack, Zone
 
 MAX_TCP_BYTES = 65_535
 # If a client accepts UDP answers of at least this size, a truncated SRV answer always
-# starts at the same record. HAProxy uses the instances in the answer as its servers,
-# and with round robin it would replace its servers after every answer.
+# starts at the same record. HAProxy uses the instances in the answer as its servers, so
+# if the records rotated, it would replace its servers after every answer.
 STEADY_BYTES = 4_096
 
 # Takes the packet, the local address at which it arrived, and the client's address.
@@ -30,7 +30,7 @@ _SERVFAIL = int(dns.rcode.SERVFAIL)
 _NXDOMAIN = int(dns.rcode.NXDOMAIN)
 _REFUSED = int(dns.rcode.REFUSED)
 _RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "NOTIMP", "BADVERS", "FORMERR")
-# The upper bits of an rcode go into the EDNS record.
+# The mask for the rcode's bits in the header. The upper bits go into the EDNS record.
 _RCODE_IN_HEADER = 0xF
 # The id, the flags, and the number of records in each section.
 _HEADER = struct.Struct("!2sHHHHH")

@@ -25,9 +25,9 @@ class ServiceNames:
         self, catalog: Catalog, pacer: Pacer, now_s: Callable[[], float]
     ) -> None:
         self._now_s = now_s
-        # The current second, and the results of the searches for similar names that
-        # were made in this second. The dict is a cache, and its size enforces the rate
-        # limit.
+        # `_second` is the current second. `_similar` caches this second's searches for
+        # similar names. Its size is the number of searches made, which enforces the
+        # rate limit.
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
@@ -55,9 +55,9 @@ class ServiceNames:
         """True if these services may be returned for the DNS name with this tag.
 
         Return False if another service had that DNS name first. Failover instances from
-        another datacenter get the name only if no local service has it. For such
-        instances, the local services that could claim the name later are added to
-        ``sources``.
+        another datacenter get the name only if no local service has it. A local service
+        could still claim the name later, so in this case the possible claimants are
+        added to ``sources``.
         """
         catalog, claims = self._catalog, self._catalog.claims
         if not is_claimed(names[0], tag) or is_remote(names[0]):

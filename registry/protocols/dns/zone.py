@@ -1,4 +1,4 @@
-"""What each name of the zone means.
+"""Resolves the DNS names in our zone. The table shows the answer for each name.
 
     ZONE                                SOA, NS
     ns.ZONE                             the address at which this replica was asked
@@ -60,7 +60,7 @@ _ANY_TAG = ("_tcp", "_udp")
 # path.
 _NO_TYPOS = ("consul", "localhost", "wpad")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
-# The size of the LRU caches of parsed names and of address records. Unlike
+# The size of two LRU caches: one for parsed names, and one for address records. Unlike
 # `KnownNames`, they also hold names that do not exist.
 _LATEST = 256
 
@@ -142,7 +142,7 @@ class Zone:
         return meaning
 
     def records(self, meaning: Meaning, kind: int) -> Found:
-        """Return the records of one type that a name with this meaning has."""
+        """Return the records of type ``kind`` for an already resolved name."""
         if isinstance(meaning, NamedInstances):
             if kind not in listings.TYPES:
                 return Lack.NO_DATA
@@ -158,11 +158,12 @@ class Zone:
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
 
     def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
-        """Return the labels of a DNS name that hold a service name and an optional tag.
+        """Return a DNS name's labels for the tag and the service, and a kind of claim.
 
-        The labels are empty if the name is not about a service. Also return a kind of
-        claim (see ``name_claims``). All these labels together count as a service's name
-        only if that service has this claim.
+        The labels are empty if the name is not about a service. They may be a tag
+        followed by a service name. They may also all belong to one service name with
+        dots, but only if that service holds the returned kind of claim (see
+        ``name_claims``).
         """
         labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
@@ -195,8 +196,8 @@ class Zone:
 
         ``labels`` is a result of ``tag_and_service``. A name counts as a typo only if
         it is a single label, optionally preceded by a tag that a similarly named
-        service has. Longer names come from resolvers' search paths, as in
-        ``example.com.service.consul``.
+        service has. Longer names are not typos: they come from resolvers' search paths,
+        as in ``example.com.service.consul``.
         """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
@@ -207,7 +208,7 @@ class Zone:
         return labels if NAME.fullmatch(labels[0]) and not is_parent else ()
 
     def own_labels(self, host: str) -> tuple[str, ...] | None:
-        """Return the labels of a host that names a service, node or address.
+        """Return a host's labels if it names a service, node or address in our zone.
 
         The datacenter and the zone are left out. Return None for other hosts, even
         inside the zone: with the zone ``example.com``, another name server may know
@@ -216,8 +217,8 @@ class Zone:
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
-        # If our datacenter has the default name, accept that name in the host of a
-        # remote instance too, besides the name of the instance's datacenter.
+        # A remote instance's host may contain the name of the instance's own
+        # datacenter. If our datacenter has the default name, accept that name too.
         if self._datacenter == UNNAMED:
             datacenters.append(UNNAMED)
         inner = scopes.without_scope(labels, datacenters)

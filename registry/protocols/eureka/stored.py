@@ -2,8 +2,8 @@
 
 One annotation holds all of Eureka's values that have no field in the catalog. A status
 override is stored as a maintenance whose reason starts with ``OVERRIDE_REASON``. The
-annotation's key and that text are stored in the Raft log, so they must never change.
-The rules that derive our ids and names from Eureka's must never change either.
+annotation's key and ``OVERRIDE_REASON`` are stored in the Raft log, so they must never
+change. The rules that derive our ids and names from Eureka's must never change either.
 """
 
 import hashlib
@@ -28,8 +28,8 @@ from registry.state.catalog.instances import name_claims
 from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.wire.fields import NAME, SERVICE_ID
 
-# The catalog defines this key, because it reads the application name and the VIP
-# addresses from the annotation.
+# This annotation key is defined in the catalog's code, because the catalog reads the
+# application name and the VIP addresses from the annotation.
 ANNOTATION = name_claims.EUREKA
 # The prefix of the maintenance reason that marks an override. The status follows.
 OVERRIDE_REASON = "Eureka's status override: "
@@ -77,10 +77,10 @@ def may_be_our_id(text: str) -> bool:
 
 
 def service_name_of(word: str) -> ServiceName:
-    """Return our service name for a VIP address or an application: its lower case.
+    """Turn a VIP address or an application name into a lower-case service name.
 
-    If that is not a valid service name, its invalid characters are replaced, and a
-    digest is appended so that different words still get different names.
+    If the result is not a valid service name, its invalid characters are replaced, and
+    a digest is appended so that different words still get different names.
     """
     lower = word.strip().lower()
     if NAME.fullmatch(lower):
@@ -125,7 +125,7 @@ def original_of(described: InstanceDescription) -> Original | None:
 
 
 def machine_of(host: str, original: Original) -> tuple[str, ...]:
-    """Return the field ``machine``: the host and ``ipAddr``.
+    """Return the host and ``ipAddr``, for the registration's field ``machine``.
 
     Return () if the two are the same, or if ``ipAddr`` cannot identify a machine.
     """

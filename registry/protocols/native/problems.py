@@ -132,5 +132,5 @@ def of_access(operation: str, rule: Rule) -> Problems:
 
 
 def of_overload(priority: Priority) -> Problems:
-    """Return the errors when too many requests come at once."""
+    """Return the errors that an endpoint can raise under overload."""
     return (Overloaded,) if SHARES[priority].max_wait_s < inf else ()

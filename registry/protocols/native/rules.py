@@ -19,7 +19,7 @@ def named_own(request: Request) -> Iterable[str]:
 
 
 def listed(request: Request) -> Iterable[str]:
-    """Return the services that the client needs permission for to get a list.
+    """Return the services for which a request for a list needs permission.
 
     Normally these are all services. With ``?permitted``, return none, because the
     handler then filters the list.
@@ -28,7 +28,7 @@ def listed(request: Request) -> Iterable[str]:
 
 
 def watched(request: Request) -> Iterable[str]:
-    """Return the services in the query, or all services if it names none."""
+    """Return the services named in the query, or all services if none is named."""
     names = options.WATCHED.read(request.query)
     return listed(request) if names is None else names
 

@@ -55,7 +55,7 @@ MAX_TEXT_LENGTH = 512
 MAX_HEADERS = 64
 EXAMPLE = '[{"id": "db", "kind": "http", "path": "/health/db"}]'
 
-# Matches the warnings that say that a check which the client intended was not stored.
+# Matches a warning about a check that the client intended, but that was not stored.
 LOST_CHECK = re.compile(
     r"^checks\S* does not count|did you mean (checks?|health_endpoint)\?$"
 )

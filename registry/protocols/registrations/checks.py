@@ -4,7 +4,7 @@ People also send checks in the formats of other software. If such a check is
 unambiguous, it is translated, and a warning shows the translation.
 
 Otherwise the instance gets a *lenient* check: a passing probe renews the lease, and
-heartbeats overrule a failing probe. That suits both kinds of services that send such
+heartbeats overrule a failing probe. That suits the two kinds of services that send such
 checks. Some send heartbeats and would fail any probe. Others send no heartbeats, and
 rely on a probe of their own port.
 """
@@ -60,12 +60,13 @@ DEFAULT_PATH = "/health"
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
-# Responses mark a lenient check with this field, and `registry import` sends it back.
+# Responses mark a lenient check with this field. `registry import` includes the field
+# when it registers that check again.
 LENIENT = "lenient"
 
 
 class Checked(msgspec.Struct, frozen=True, gc=False):
-    """The fields of an instance that parsing its check needs."""
+    """The instance's fields that are needed to parse its check."""
 
     host: str
     port: int
@@ -89,8 +90,8 @@ def _path(value: object, field: str, reading: _Checking) -> str:
 
 
 # ``other_words`` has the field names of Consul, Nomad, Kubernetes, docker compose,
-# Eureka and load balancers. In a check, such a name is translated to ours, instead of
-# only causing a suggestion.
+# Eureka and load balancers. In a check, such a name is translated to ours. Elsewhere,
+# it would only cause a suggestion.
 ROWS: Table = (
     Field(
         "kind",
@@ -187,7 +188,7 @@ _WORDS = Names(
 )
 
 
-# Maps our name of each field to the name that the client sent, and its value.
+# Maps our name for each field to a pair: the name that the client sent, and the value.
 _Given = dict[str, tuple[str, object]]
 
 
@@ -274,7 +275,7 @@ def _why_lenient(field: str) -> str:
 def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
     """Return the lenient check that replaces a check we cannot run. Never raises.
 
-    The probe of the instance's own port uses only our documented fields, as in release
+    To probe the instance's own port, we use only our documented fields, as in release
     0.1.0.
     """
     fields = {name: given[name][1] for name in FIELDS if name in given}
@@ -330,8 +331,8 @@ def _set_target(given: _Given, checked: Checked) -> str:
     elif "kind" in given or "path" in given:
         name, value = given.get("kind", ("kind", DEFAULT_KIND))
         kind = _WORDS.meant(str(value))
-        # If the client used our own field name `kind`, an invalid value gets the usual
-        # error later.
+        # If the client used our own field name `kind`, do not report that field here.
+        # Its invalid value gets the usual error later.
         if kind not in _TARGETS:
             return impossible if name == "kind" else name
         name, value = given.get("path", ("path", True))
@@ -379,8 +380,9 @@ def here(
 ) -> tuple[str, str] | None:
     """Return a check's kind and path, or None if it targets another address.
 
-    ``value`` is an address, a port, an object as in Kubernetes, or true. An address may
-    refer to the registered host by another name, unless ``by_any_name`` is False.
+    ``value`` is an address, a port, a Kubernetes-style probe object, or ``True``. An
+    address may refer to the registered host by another name, unless ``by_any_name`` is
+    False.
     """
     if value is True:
         value = DEFAULT_PATH if kind == "https" else ""

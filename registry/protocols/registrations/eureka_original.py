@@ -1,4 +1,7 @@
-"""The content of the annotation `eureka`. The log stores it, and links copy it."""
+"""The content of the annotation `eureka`.
+
+The annotation is stored in the Raft log, and links copy it to other datacenters.
+"""
 
 from collections.abc import Collection
 from enum import StrEnum
@@ -18,7 +21,7 @@ class EurekaStatus(StrEnum):
 
 
 class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What a Eureka client sent about its instance. Callers get it without secrets.
+    """What a Eureka client sent about its instance. Callers see no secrets.
 
     The metadata and the lease are stored in the registration's own fields.
     """

@@ -226,8 +226,8 @@ def _was_ignored(field: str, reading: Registering) -> bool:
     """True if release 0.1.0 would have accepted this body, but ignored the field.
 
     That release knew only the documented spelling of each field. Now that we recognize
-    other spellings too, a client that has always sent such a spelling must not have its
-    instances unlisted because of the field.
+    other spellings too, the field takes effect. It must not unlist the instances of a
+    client that has always used another spelling.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)
@@ -360,7 +360,7 @@ def _check_metadata_value(value: object, field: str, key: str) -> None:
         raise invalid(f"{field}.{key}", rule)
     low, high = limits.MIN_METADATA_INTEGER, limits.MAX_METADATA_INTEGER
     # orjson parses an integer beyond 64 bits as a rounded float. So a float equal to
-    # the lower bound may have been an integer just below it.
+    # the lower bound may have been an integer just below that bound.
     if not low <= value <= high or (value == low and isinstance(value, float)):
         raise invalid(f"{field}.{key}", f"must be from {low} to {high}")
 
@@ -453,10 +453,10 @@ def _is_unintended(field: str, reading: Registering) -> bool:
     """True if ``initial_status: starting`` would keep the instance unlisted by mistake.
 
     Without a full check, only a heartbeat with a status can end "starting". Release
-    0.1.0 listed such an instance anyway in two cases: if the field had another
-    spelling, which that release ignored, or if ``check`` was any object, which it
-    treated as a full check. Clients that rely on this must keep working. In other
-    cases, the client may intend to send that heartbeat.
+    0.1.0 listed such an instance anyway in two cases. First, it ignored
+    ``initial_status`` in any other spelling. Second, it treated any object in ``check``
+    as a full check. Clients that rely on this must keep working. In other cases, the
+    client may intend to send that heartbeat.
     """
     parsed = reading.parsed
     endpoint = parsed.get("health_endpoint", "")

@@ -1,9 +1,9 @@
 """The annotations that a link copies to another datacenter.
 
 These are the annotations that Consul's or Eureka's API shows to any caller. The source
-datacenter removes secrets, and names that the instance is blocked from. The receiving
-datacenter validates the annotations, because the code that serves both protocols
-assumes that a stored annotation is valid.
+datacenter removes secrets, and also removes any name that the instance is blocked from.
+The receiving datacenter validates the annotations, because the code that serves both
+protocols assumes that a stored annotation is valid.
 """
 
 from collections.abc import Collection

@@ -43,14 +43,15 @@ class Changes(Listener):
         # `shop:80`.
         self._with_port: set[str] = set()
         self._policies: dict[str, PolicyRecord] = {}
-        # For each service, the services that fail over to it.
+        # Maps a service to the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
-        # Maps a service to the value of ``hosts.version`` when one of the service's
-        # host names last resolved to new addresses.
+        # For each service: the value that ``hosts.version`` had when the addresses of
+        # one of the service's host names last changed.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
         self._remote_names: Sequence[str] = ()
-        # The changed services to announce in the next turn of the loop. None means all.
+        # The changed services to announce in the next iteration of the event loop. None
+        # means all services.
         self._pending: set[str] | None = set()
         self._is_due = False
         # A version number for the set of all clusters. It rises when a service is added
@@ -72,7 +73,7 @@ class Changes(Listener):
     def stamp(self, service: str) -> Hashable:
         """Return a value that changes with a service's instances, policy or addresses.
 
-        Changes of the services that it fails over to do not count.
+        The value ignores changes of the service's failover services.
         """
         catalog = self._catalog
         record = catalog.policies.get(service)

@@ -49,9 +49,9 @@ _CHOICES = {"p2c": 2, "adaptive": 3, "least_connections": 10}
 # three instances dead, every attempt of a retry could pick a dead instance.
 _MAX_ENVOY_CHOICES = 4
 # Envoy's threshold of consecutive errors is this multiple of our breaker's threshold.
-# Each Envoy worker reports its calls separately, so older successes reach us between
-# the first failures. With the same threshold, Envoy would eject an instance before our
-# breaker had seen enough failures in a row.
+# Each Envoy worker reports its calls separately, so reports of older successes reach us
+# mixed in with the first failures. With the same threshold, Envoy would eject an
+# instance before our breaker had seen enough failures in a row.
 _CONSECUTIVE_ERRORS_FACTOR = 3
 _LEAST_INTERVAL_MS = 1_000
 # A policy that retries on either of these conditions makes Envoy retry a failed
@@ -75,10 +75,11 @@ _IGNORE_BROKEN_CONNECTIONS = {
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
     """True if a retry may go to the canary when only one stable instance exists.
 
-    Such retries are not allowed if the policy has its own retry rules, which could send
-    every 503 to the canary. Nor are they allowed if the policy has a timeout, which
-    could send every slow call there. With consistent hashing they would be useless,
-    because calls reach a backup only after an ejection.
+    Such retries are not allowed if the policy has its own retry rules, because every
+    call that gets a 503 could then be retried at the canary. Nor are they allowed if
+    the policy has a timeout, because every slow call could then be retried there. With
+    consistent hashing they would be useless, because calls reach a backup only after an
+    ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -152,24 +153,25 @@ def cluster(
 
 
 def for_websockets(document: Document) -> Document:
-    """Turn a cluster into a second cluster for WebSockets, which ejects less.
+    """Turn a cluster into a WebSocket cluster, which ejects instances less often.
 
     Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
     issue 24690). Ejecting the instance for that would move its routing keys to other
     instances, and so end their sessions. The WebSocket cluster therefore ignores broken
     connections.
 
-    Having two clusters has a drawback. After 5xx responses, an instance may be ejected
-    in one cluster but not in the other, and Socket.IO then stays with polling. An Envoy
-    without sticky routes gets no WebSocket clusters, so that its WebSockets avoid a
-    crashed instance immediately.
+    The WebSocket cluster exists next to the normal cluster, which has a drawback. After
+    5xx responses, an instance may be ejected in one cluster but not in the other, and
+    Socket.IO then stays with polling. An Envoy without sticky routes gets no WebSocket
+    clusters, so that its WebSockets avoid a crashed instance immediately.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
     document["eds_cluster_config"]["service_name"] += WEBSOCKET
     outliers = document.get("outlier_detection", {})
     if outliers.get("enforcing_consecutive_local_origin_failure"):
-        # Broken connections will be ignored, so detect dead instances by health checks.
+        # This cluster will ignore broken connections, so it needs health checks to
+        # detect dead instances.
         document |= _connection_checks()
         outliers[_UNEJECTS] = False
     outliers |= _IGNORE_BROKEN_CONNECTIONS
@@ -182,9 +184,9 @@ def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:
     if protocols == {AppProtocol.HTTP2}:
         return http_options(explicit_http_config=http2)
     idle = {"common_http_protocol_options": {"idle_timeout": duration(_IDLE_MS)}}
-    # Pass HTTP/2 through if at least one instance is known to speak it. If all
-    # instances had to be known, a single instance whose checks and tags do not show its
-    # protocol would break the gRPC calls to all other instances.
+    # Pass HTTP/2 through if at least one instance is known to speak it. We do not
+    # require that of all instances. Otherwise a single instance whose checks and tags
+    # do not show its protocol would break the gRPC calls to all other instances.
     if caller.passes_http2 and protocols - {AppProtocol.HTTP}:
         return http_options(use_downstream_protocol_config=http1 | http2, **idle)
     if caller.has_opted_in:
@@ -228,21 +230,22 @@ def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
         # The budget replaces ``max_retries``.
         "retry_budget": budget,
     }
-    # A user's own routes may choose the high priority, which has limits of its own.
+    # A user's own Envoy routes may choose the priority HIGH, which has limits of its
+    # own.
     return {"thresholds": [{"priority": p, **limits} for p in ("DEFAULT", "HIGH")]}
 
 
 def _envoy_balancing(
     algorithm: str, balancing: Balancing, caller: ClientContext
 ) -> Document:
-    # Envoy enters panic mode when the healthy percentage is below its threshold. Our
-    # `panic_pct` also applies when the percentage equals it, hence the + 1.
+    # Envoy enters panic mode when the healthy percentage is below the threshold. Our
+    # `panic_pct` also applies when the percentage equals the threshold, hence the + 1.
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
     choices = _CHOICES.get(algorithm, 0)
     if caller.has_opted_in:
         choices = min(choices, _MAX_ENVOY_CHOICES)
-        # Otherwise an ejection can take a second to reach Envoy's workers.
+        # Without this setting, an ejection can take a second to reach Envoy's workers.
         config["update_merge_window"] = "0s"
     if balancing.zone is ZoneUse.IGNORE:
         config["zone_aware_lb_config"] = {"routing_enabled": {"value": 0}}
@@ -271,8 +274,8 @@ def _grpc_balancing(algorithm: str) -> Document:
         return {"lb_policy": "RING_HASH"}
     if algorithm not in _CHOICES:
         return {"lb_policy": "ROUND_ROBIN"}
-    # gRPC's C core rejects LEAST_REQUEST. So send a list, from which each client takes
-    # the first policy that it supports.
+    # gRPC's C core rejects LEAST_REQUEST. So send a list of load balancing policies.
+    # Each client takes the first one that it supports.
     within_locality = _policies(
         _policy("least_request", "LeastRequest", choice_count=_CHOICES[algorithm]),
         _policy("round_robin", "RoundRobin"),
@@ -293,8 +296,8 @@ def _policies(*policies: Document) -> Document:
 
 
 def _outliers(breaker: BreakerSettings) -> Document:
-    # Envoy ends ejections only once per interval, so a long interval would prolong
-    # them.
+    # Envoy ends ejections only once per interval, so a long interval would make
+    # ejections last longer.
     interval_ms = breaker.open_ms
     if breaker.window.type is WindowType.TIME:
         interval_ms = min(interval_ms, breaker.window.size)
@@ -327,9 +330,9 @@ def _last_resort_ejection(
     """Return settings with which Envoy ejects only instances that fail every call.
 
     Our circuit breakers handle all other cases. Envoy does not compare instances with
-    each other, so one failing path or caller would make it eject healthy instances. We
-    keep this much ejection in Envoy to protect its calls while the registry is down;
-    see ``grpc.ejection_lease``.
+    each other, so with more sensitive settings, one failing path or caller would make
+    it eject healthy instances. We still keep this minimal ejection in Envoy, to protect
+    its calls while the registry is down; see ``grpc.ejection_lease``.
     """
     breaker = policy.breaker
     fields: Document = {
@@ -339,8 +342,8 @@ def _last_resort_ejection(
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Envoy counts timeouts and external clients' stalled uploads as failed connections,
-    # so ejecting for failed connections can hit healthy instances. We turn such
+    # To Envoy, a timeout or an external client's stalled upload is a failed connection.
+    # Ejections for failed connections can therefore hit healthy instances. We turn such
     # ejections off where we can. A gateway with consistent hashing and backup
     # priorities still needs them, because its calls would otherwise fail until a health
     # check has found the dead instance.

@@ -39,7 +39,7 @@ _WEIGHT_SUM = 10**9
 
 # IP address and port.
 _Address = tuple[bytes, int]
-# An instance's label for the access log, and its host name if it speaks https.
+# An instance's label for the access log, and the instance's host name if it uses HTTPS.
 _Identity = tuple[str, str]
 # Zone, sub-zone, weight and instance.
 _Target = tuple[str, str, int, _Identity]
@@ -51,8 +51,8 @@ class Part(NamedTuple):
     instances: Sequence[Instance]
     pct: float
     is_weighted: bool
-    # A prefix for the names of sub-zones. It keeps the shares of a failover service's
-    # traffic split apart.
+    # A prefix for the names of sub-zones. If a failover service has a traffic split,
+    # the prefix gives each share of that split its own sub-zones.
     label: str
 
 
@@ -187,10 +187,11 @@ class Endpoints:
     ) -> list[list[Part]]:
         """Return a backup priority for a share with very few instances.
 
-        The backup's instances come from another share. A retry cannot leave its
-        cluster, so without a backup it would have no other instance to go to. A share
-        with two stable instances gets no backup, because ejecting one of the two would
-        make the client spill calls over to the backup.
+        A share is one part of a traffic split. The backup's instances come from another
+        share. A retry cannot leave its cluster, so without a backup it would have no
+        other instance to go to. A share with two stable instances gets no backup,
+        because ejecting one of the two would make the client spill calls over to the
+        backup.
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
@@ -261,9 +262,10 @@ class Endpoints:
         *,
         is_hashed: bool,
     ) -> list[Document]:
-        # gRPC's round robin ignores the weights of endpoints and uses only those of
-        # localities, so each weight gets a sub-zone of its own. gRPC's ring hash may
-        # multiply the two kinds of weights, so it gets a single locality instead.
+        # gRPC's round robin ignores the weights of endpoints, and uses only the weights
+        # of localities. Endpoints therefore get a separate sub-zone (a locality) for
+        # each weight. gRPC's ring hash may multiply the two kinds of weights, so for
+        # ring hash we send a single locality instead.
         is_grpc = client is Client.GRPC
         is_ring = is_grpc and is_hashed
         by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
@@ -316,7 +318,7 @@ def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
 
 
 def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:
-    """Prefer IPv4: ``localhost`` is often also ``::1``, where few services listen."""
+    """Prefer IPv4, as few services listen on the ``::1`` of ``localhost``."""
     if len(addresses) == 1:
         return addresses
     return [address for address in addresses if len(address) == 4] or addresses

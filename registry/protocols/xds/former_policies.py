@@ -17,7 +17,8 @@ from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 from registry.state.catalog.policies.policy import DEFAULT, Policy
 
-# The clusters of replaced routes remain for this long, and keep their endpoints.
+# After a route is replaced, its xDS clusters remain for this long, and keep their
+# endpoints.
 RECENT_S = 5.0
 # The most replaced policies that are remembered. The oldest are forgotten first.
 MAX_FORMER_POLICIES = 10_000
@@ -39,8 +40,8 @@ class FormerPolicy:
 class FormerPolicies(Listener):
     """The replaced policies of all services.
 
-    When stable cluster names are turned on, that counts as a change of every policy
-    with routes.
+    Turning on stable names for xDS clusters counts as a change of every policy that has
+    routes.
     """
 
     def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
@@ -48,7 +49,7 @@ class FormerPolicies(Listener):
         self._context = context
         self._catalog = catalog = context.catalog
         self._notify = notify
-        # The policies in force that have routes.
+        # The current policies, but only those that have routes.
         self._present: dict[str, Policy] = {
             name: policy
             for name in catalog.policies.names()
@@ -107,8 +108,8 @@ class FormerPolicies(Listener):
         self._known_since = self._catalog.index
         for name in {*self._present, *self._catalog.policies.names()}:
             self.policy_changed(ServiceName(name))
-        # Check the schema later, because the catalog sets the snapshot's schema only
-        # after this call.
+        # Call `applied` later to check the schema, because the catalog sets the
+        # snapshot's schema only after this method has returned.
         asyncio.get_running_loop().call_soon(self.applied, self._catalog.index, [])
 
     def _remember(self, service: str, policy: Policy) -> None:

@@ -98,7 +98,7 @@ class XdsFrontend(Frontend):
 
 
 def missing_libraries(config: Config) -> list[str]:
-    """Return an error message for each library that the config needs but is missing."""
+    """Return an error message for each needed library that is not installed."""
     try:
         if config.xds.bind_address is not None:
             _import_grpc()

@@ -20,10 +20,10 @@ PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB
 
 
 class Form(NamedTuple):
-    """The format in which a client wants the keys under a prefix listed."""
+    """How a client wants a list of keys to be formatted."""
 
-    # With None, keys are listed with their values. With a string, only key names are
-    # listed. If the string is not empty, each name is truncated after the first
+    # If this is None, keys are listed with their values. Otherwise only key names are
+    # listed. If the separator is not empty, each name is truncated after the first
     # separator that follows the prefix.
     separator: str | None
     is_pretty: bool

@@ -32,7 +32,7 @@ _NAMES = Names(_OF_WRITES)
 
 
 def key_of(request: Request) -> str:
-    """Return the key or prefix in the path, which may be empty. Raises InvalidField."""
+    """Return the path's (possibly empty) key or prefix. Raises InvalidField."""
     key = request.match_info.get("key", "")
     if "%" in key:  # The router does not decode escapes that are invalid UTF-8.
         path = unquote_to_bytes(request.rel_url.raw_path)
@@ -58,7 +58,7 @@ def checked(key: str, *, must_be_clean: bool = False) -> str:
 
 
 def writable(key: str) -> str:
-    """Like ``checked``, but also refuse a key that a GET would normalize to another."""
+    """Like ``checked``, but also refuse a key that a read would normalize."""
     return checked(key, must_be_clean=True)
 
 

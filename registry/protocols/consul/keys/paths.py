@@ -40,8 +40,9 @@ _RULE = Rule(Permission.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
-# How long a request may wait for this replica to catch up with the leader. The log may
-# contain the finalization of an upgrade that this replica has not applied yet.
+# How long a request may wait for this replica to catch up with the leader. The wait is
+# needed because an upgrade may have been finalized in a log entry that this replica has
+# not applied yet.
 CATCH_UP_S = 1.0
 
 

@@ -98,9 +98,9 @@ class Queries:
         """Return a ``Held`` if a blocking query must wait for a change, or else None.
 
         The query waits if the client has already seen ``position``. If the client's
-        index is higher than this replica's, it came from another cluster or from a
-        replica that is ahead. Such a client gets an immediate response with this
-        replica's index.
+        index is higher than this replica's, the client got that index from another
+        cluster or from a replica that is ahead. Such a client gets an immediate
+        response with this replica's index.
         """
         if not request.query:
             return None

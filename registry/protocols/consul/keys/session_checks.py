@@ -1,8 +1,8 @@
-"""Finds the checks that a new session names, so that it ends when they fail.
+"""Finds the checks named by a new session, which ends when they fail.
 
-The link from a session to such a check is called a tie. A session is only tied to a
-check on its own node or machine. If it were tied to another machine's check with the
-same id, the session could outlive its client.
+A session's dependency on a check is called a tie. A session is only tied to a check on
+its own node or machine. If it were tied to another machine's check with the same id,
+the session could outlive its client.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,7 +25,7 @@ from registry.support.wording.visible import visible
 def tie_to(
     check_id: str, catalog: Catalog, clients: Sequence[Client], known: Sequence[str]
 ) -> Tie:
-    """Look for a check on each of ``clients`` in turn, and return a tie to it.
+    """Search the nodes of ``clients`` for a check, and return a tie to the check.
 
     ``known`` lists the services whose checks the session may use. Raises
     SessionRefused.
@@ -59,7 +59,7 @@ def _ties(
 
 
 def _own(found: IdLookup, client: Client) -> Registration | None:
-    """Return the found registration if the client owns it or runs on its host."""
+    """Return the found registration if it is the client's, or on the client's host."""
     owner = found.registration
     if owner is None or client.owns(owner):
         return owner

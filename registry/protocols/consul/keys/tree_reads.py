@@ -120,8 +120,8 @@ class TreeReads:
                 )
                 rendering = _Rendering(pieces, len(tree.pairs), form.ending)
                 tree.renderings[key] = rendering
-            # Count each piece's size immediately, because the task may be cancelled in
-            # the pause after a step.
+            # Add each piece's size to the cache's total immediately, because the task
+            # may be cancelled whenever it pauses between two pieces.
             grow = partial(self._trees.grow, tree)
             async for _ in self._lane.paced(map(grow, rendering.steps())):
                 pass

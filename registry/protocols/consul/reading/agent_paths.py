@@ -1,9 +1,10 @@
 """`GET /v1/agent/…` for services and checks: all the cluster's registrations, by id.
 
 In Consul, an id is unique only on its machine, so two registrations may have the same
-id. A client should then see its own registration. We prefer a service that the client's
-token may register, and after that a service on the client's machine. A client that has
-its own agent sees only the registrations of its machine.
+id. In that case, a client should see its own registration. Our first choice is a
+service that the client's token may register, and our second choice is a service on the
+client's machine. A client that has its own agent sees only the registrations of its
+machine.
 """
 
 import asyncio
@@ -63,8 +64,8 @@ class AgentPaths:
 
     ``agent/services`` and ``agent/service`` show the tags as they were registered, even
     if an election adds or hides the tag ``leader`` elsewhere. The reason is that
-    clients compare these responses with their own service definitions, and write them
-    back.
+    clients compare these responses with their own service definitions, and send the
+    responses' content back when they register.
     """
 
     def __init__(self, context: Context) -> None:
@@ -273,9 +274,8 @@ class AgentPaths:
             ids = (
                 service_id
                 for name in ((only,) if only else catalog.names())
-                # A service that the client may not see yields a placeholder id, so that
-                # the paced loop below can still pause if there are very many such
-                # services.
+                # If the client may not see a service, yield a placeholder id. The paced
+                # loop below can then still pause if there are very many such services.
                 for service_id in (
                     self._ids(name)
                     if may(request, Permission.DISCOVER, name)

@@ -23,7 +23,8 @@ from registry.state.catalog.records import POSITION_BITS, is_forced_open
 # The estimated memory overhead of an item or a per-instance entry, excluding its text.
 OVERHEAD_BYTES = 400
 
-# An item's sort key, its rank, and a digest of the fields whose change wakes a watcher.
+# An item's sort key, its rank, and a digest. The digest covers the fields whose change
+# wakes a watcher.
 Identity = tuple[Place, int, bytes]
 
 
@@ -52,10 +53,10 @@ class AnswerItems:
         # For each instance in the response: the outputs of its named checks at the time
         # when the instance was serialized.
         self.outputs: dict[InstanceKey, tuple[str, ...]] = {}
-        # Used only if `query.has_last_resort`, which lists ejected instances when no
-        # other instance is left. Of the healthy instances that match the query,
-        # `_ejected` holds those that a circuit breaker has ejected, and `_callable`
-        # holds the others.
+        # These two fields are used only if `query.has_last_resort` is true. Such a
+        # query lists ejected instances when no other instance is left. Of the healthy
+        # instances that match the query, `_ejected` holds those that a circuit breaker
+        # has ejected, and `_callable` holds the others.
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
         # The registration of each instance in the response. Used only if the listing
@@ -63,7 +64,7 @@ class AnswerItems:
         self._followed: dict[InstanceKey, Registration] = {}
         self._item_bytes = 0
         # Maps each changed place (sort key) to the digest of the item that was there
-        # before. None except while ``put_all`` runs.
+        # before. This field is None unless ``put_all`` is running.
         self._before: dict[Place, bytes | None] | None = None
         # Incremented on each change of the body.
         self.edits = 0
@@ -192,7 +193,7 @@ class AnswerItems:
             self._before[place] = self._shown_at(place)
 
     def _shown_at(self, place: Place) -> bytes | None:
-        """Return the digest of the item that is shown at a place."""
+        """Return the digest of the item that is shown at a place (sort key)."""
         at = bisect_left(self._order, (place,))
         is_there = at < len(self._order) and self._order[at][0] == place
         return self._order[at][2] if is_there else None

@@ -43,8 +43,8 @@ from registry.replication.readiness import SILENT_AFTER_S
 from registry.routing.callers.lookups import READ, WATCH
 from registry.state.catalog.indexes import host_value
 
-# A blocking query waits longer than requested by a random fraction of up to this size,
-# so that clients that connected together do not all return together.
+# A blocking query's wait is extended by a random fraction, at most JITTER. Otherwise
+# clients that connected together would all return together.
 JITTER = 1 / 16
 # How long a read waits for this replica to catch up with the leader, if the client may
 # be reading back what it has just written. See ``_may_read_back``.
@@ -113,7 +113,7 @@ class CatalogPaths:
         for path, listing in _PATHS.items():
             is_named = "{service_name}" in path
             # Lists of all services get a priority at which requests are not refused
-            # under load, because these lists are cached and gateways need them.
+            # under load. These lists are cached, and gateways need them.
             access = (NAMED, Priority.FIRST) if is_named else (KNOWN, Priority.WATCH)
             read = partial(self._read, listing)
             routes.append(Route("GET", path, read, *access, is_fast=True))
@@ -145,8 +145,8 @@ class CatalogPaths:
         if reads_back := _may_read_back(request, listing) and not query.is_remote:
             await self._try_barrier()
         known = await self._confirmed(request, blocking.index)
-        # Check again, because the replica may have learned of the links only while it
-        # caught up.
+        # Check the datacenter again, because the replica may have learned of the
+        # federation links only while it caught up.
         if query.is_remote:
             self._require_link(request)
         with self._cache.using(query, user_of(request)) as live:
@@ -199,9 +199,9 @@ class CatalogPaths:
     def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
         """True if ``filter`` leaves the response empty for a service with failover.
 
-        That means that the filter matches none of the other datacenter's instances.
-        Such a response is not cached, so that the handler can record each of these
-        reads.
+        In that case, the filter matches none of the other datacenter's instances. Such
+        a response is not cached, so that the handler can record every read that gets
+        it.
         """
         if live.query.filter is None or sum(map(len, answer.body.pieces)) > len("[]\n"):
             return False
@@ -264,9 +264,10 @@ class CatalogPaths:
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         there = conventions.other_datacenter(request, self._datacenter)[1].lower()
-        # Only these two short lists show check definitions, which depend on the
-        # client's permission to register. All other lists ignore that permission, so
-        # gateways with different tokens can share them.
+        # Check definitions appear only in two short lists: the checks of one node, and
+        # those of one service. Whether a client sees the definitions depends on its
+        # permission to register. All other lists ignore that permission, so gateways
+        # with different tokens can share those lists.
         is_of_node = listing is queries.ALL_CHECKS and "node" in path
         has_definitions = is_of_node or listing is queries.CHECKS
         query = Query(

@@ -12,8 +12,8 @@ instance out. This matters because gateways such as Traefik rely on checks alone
       to be listed
 
 Fabio uses any instance that has a passing check, unless the instance also has a
-maintenance check. To stop Fabio from using the instance, we always show
-`_service_maintenance:ID` together with `_registry_status:ID`.
+maintenance check. So whenever we show `_registry_status:ID`, we also show
+`_service_maintenance:ID`, to stop Fabio from using the instance.
 """
 
 from collections.abc import Iterable
@@ -67,7 +67,8 @@ def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
     for check, result in zip(registration.checks, instance.results, strict=True):
         status = _STATES[result.state]
         if entry.is_listed and status == CRITICAL:
-            # The instance reported itself healthy, which overrides its probes.
+            # The instance has reported itself healthy, and that report overrides the
+            # results of its probes.
             status = PASSING
         checks.append(_shown(check.id, usual_name, status, result.output, check))
     status, cause = (PASSING if entry.is_listed else CRITICAL), cause_of(entry)

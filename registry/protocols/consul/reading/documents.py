@@ -75,7 +75,7 @@ def agent_service(registration: Registration, datacenter: str) -> Document:
 
 
 def node_service(registration: Registration) -> Document:
-    """Return a registration in the format used next to a node document."""
+    """Return a registration in the format of responses that also show its node."""
     return {**_service(registration), "Proxy": {}, "Connect": {}, **_INDEXES}
 
 
@@ -180,8 +180,8 @@ def _service(registration: Registration) -> Document:
         "Tags": registration.tags,
         "Address": annotations.as_spelled(registration, registration.host),
         "TaggedAddresses": tagged,
-        # Sorted, so that re-registering with the keys in another order does not count
-        # as a change.
+        # Sort the metadata, so that re-registering with the keys in another order does
+        # not count as a change.
         "Meta": dict(sorted(meta.items())),
         "Port": registration.port,
         **({"Ports": orjson.loads(ports)} if ports else {}),

@@ -121,7 +121,7 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 
 
 def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
-    """Yield the keys of the instances and machine records that may be on a node.
+    """Yield the key of each instance or machine record that may be on a node.
 
     The caller may await while iterating, but may then miss keys that change meanwhile.
     """

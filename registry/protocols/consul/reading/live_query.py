@@ -8,14 +8,14 @@ The index is a Raft index, so it means the same on every replica.
 2. A query receives each change with a snapshot of the instance, and compares its
    response before and after the change. It therefore knows the last index at which the
    response changed, even if a later change undid that change.
-3. A query does not know when its response last changed before the query was loaded. It
-   knows only an upper bound, its ``ceiling``: the index of the last change of any
-   service that it covers. A new query uses the ceiling as its index. If that is too
-   high, a client gets one needless response, but it never misses a change. From schema
-   9 on, two more rules raise the ceiling. First, the last removal of any service
-   counts, because that service's name may have been the queried name in another letter
-   case. Second, a query that shows nodes uses the catalog's index, because nodes have
-   no index of their own. Before schema 9, these two rules are off, because replicas of
+3. A newly loaded query does not know when its response last changed. It knows only an
+   upper bound, its ``ceiling``: the index of the last change of any service that it
+   covers. A new query uses the ceiling as its index. If that is too high, a client gets
+   one needless response, but it never misses a change. From schema 9 on, two more rules
+   raise the ceiling. First, the ceiling includes the last removal of any service,
+   because that service's name may have been the queried name in another letter case.
+   Second, a query that shows nodes uses the catalog's index, because nodes have no
+   index of their own. Before schema 9, these two rules are off, because replicas of
    release 0.2.0 must compute the same ceilings.
 4. The ceiling at a given Raft index is the same on every replica, and no response has
    an index above the ceiling. A client that sends a higher index must have got that
@@ -57,9 +57,9 @@ FIRST_INDEX = 1
 MAX_PENDING = 50_000
 # A response body is built in chunks, each with this many items.
 PIECE = 250
-# A new output of a passing check wakes no watcher, so a query looks for new outputs
-# only when it is read. A query with more than FEW_INSTANCES instances looks for them at
-# most once every OUTPUTS_EACH_S seconds.
+# When the output text of a passing check changes, no watcher is woken, so a query looks
+# for new outputs only when it is read. A query with more than FEW_INSTANCES instances
+# looks for them at most once every OUTPUTS_EACH_S seconds.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
 # The most requests to wake per iteration of the event loop. Woken requests run in the
@@ -117,9 +117,10 @@ class LiveQuery:
         self._body = _NO_BODY
         # The value of ``_items.edits`` when the body was built.
         self._body_of = -1
-        # These three fields hold: when the query last looked for new check outputs;
-        # whether an output may have changed since then; and whether the outputs must be
-        # refreshed before the next response.
+        # `_outputs_at_s` is when the query last looked for new check outputs.
+        # `has_new_outputs` says whether an output may have changed since then.
+        # `_are_outputs_due` says whether the outputs must be refreshed before the next
+        # response.
         self._outputs_at_s = 0.0
         self.has_new_outputs = False
         self._are_outputs_due = False

@@ -1,4 +1,4 @@
-"""Reads the options of Consul's reads. Unknown ones are ignored, as Consul does."""
+"""Parses the options of Consul's reads. Like Consul, it ignores unknown options."""
 
 import re
 from dataclasses import dataclass
@@ -55,8 +55,9 @@ def duration_s(request: Request, option: str) -> float:
 def is_consistent(request: Request) -> bool:
     """Return True if the query has ``consistent``. Raises InvalidField.
 
-    The options ``stale`` and ``cached`` conflict with ``consistent``. Without it they
-    have no effect, because our reads are stale and cached by default.
+    The options ``stale`` and ``cached`` conflict with ``consistent``. Without
+    ``consistent``, those two options have no effect, because our reads are stale and
+    cached by default.
     """
     query = request.query
     if "consistent" not in query:
@@ -109,8 +110,8 @@ def registrable(request: Request) -> tuple[str, ...]:
     """Return the names and prefixes that the client may register.
 
     If the path names a service, return only the patterns that match it in any letter
-    case. The result is part of the cache key. Leaving out the other patterns lets all
-    clients that may not register this service share one cached response.
+    case. The result is part of the cache key. Because the other patterns are left out,
+    one cached response can serve all clients that may not register this service.
     """
     patterns = Permissions(request).services()
     if name := request.match_info.get("service_name", "").lower():

@@ -50,8 +50,9 @@ class AnswerShape:
     # Ranks an entry. If several entries have an item with the same sort key, the item
     # of the entry with the lowest rank is shown.
     rank: Callable[[ServiceEntry], int] = lambda _: 0
-    # True if the index rises whenever an instance is added, changed or removed, even if
-    # the body stays the same. Clients use that as the signal to reread the services.
+    # True if the response's index rises whenever an instance is added, changed or
+    # removed, even if the body stays the same. Clients take a higher index as the
+    # signal to reread the services.
     follows_instances: bool = False
 
 
@@ -76,8 +77,8 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     is_pretty: bool = False
     # The names and prefixes of the services that the client may see, or None for all.
     readable: tuple[str, ...] | None = None
-    # The names and prefixes of the services that the client may register. Set only for
-    # responses that can show a check's ``Definition``.
+    # The names and prefixes of the services that the client may register. This field is
+    # set only for responses that can show a check's ``Definition``.
     registrable: tuple[str, ...] = ()
     # The names and addresses of nodes that are listed even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
@@ -236,10 +237,10 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
 def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
     """Return a service's checks. For Terraform, omit the implicit `service:ID`.
 
-    Terraform compares this list with the checks that it has sent to the catalog. For a
-    service that Terraform marks as its own, the list therefore leaves out the check
-    `service:ID` while that check passes. Fabio needs that check, but gets it from
-    `health/state`.
+    Terraform compares this list with the checks that it has sent to the catalog. The
+    list therefore leaves out the check `service:ID` while that check passes, if
+    Terraform has marked the service as its own. Fabio needs that check, but gets it
+    from `health/state`.
     """
     own = entry.instance.registration
     is_terraforms = own.metadata.get("external-source") == "terraform"

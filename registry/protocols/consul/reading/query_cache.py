@@ -1,4 +1,4 @@
-"""Passes changes to the live queries, schedules them, and limits their number and size.
+"""Updates and schedules the live queries, and limits their number and size.
 
 A change in the catalog costs nothing if no query covers the changed service. Otherwise
 the change is queued immediately, and a background task applies it to the responses
@@ -67,7 +67,7 @@ class Bounds:
 
 
 class CoveredServices:
-    """Finds the services that a query covers: Consul ignores the case of a name.
+    """Finds the services that match a query's name in any letter case, as in Consul.
 
     The index of spellings is built only when the first query asks for a name.
     """
@@ -99,19 +99,19 @@ class CoveredServices:
             self.changed(self._catalog.names())
         others = [one for one in self._spellings.of(name.lower()) if one != name]
         # Services that are blocked from this name (another service had it first) are
-        # sorted last. They stay in the list, because the start or end of a block
-        # changes the response.
+        # sorted last. They stay in the list, because the response must change when a
+        # service becomes blocked or unblocked.
         others.sort(key=self._catalog.senior_of)
         return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
     def changed(self, names: Iterable[str]) -> None:
-        """Update the index for services that may have been added or removed."""
+        """Update the index of spellings for services that may have come or gone."""
         if self._spellings is not None:
             for name in names:
                 self._spellings.follow(name)
 
     def forget(self) -> None:
-        """Discard the index, because any service may have been added or removed."""
+        """Discard the index of spellings, as any service may have come or gone."""
         self._spellings = None
 
 
@@ -245,7 +245,7 @@ class QueryCache(Listener):
                 self._notify(live, index, changes)
 
     def _reload_for(self, keys: list[InstanceKey]) -> None:
-        """Reload the queries that these changes may affect."""
+        """Reload the queries that may be affected by changes of these instances."""
         if self._nodes:  # To find the affected node queries, look at every instance.
             scopes = {scope for key in keys for scope in self._scopes_of(key)}
         else:
@@ -326,8 +326,8 @@ class QueryCache(Listener):
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
         # A read on the fast path only calls the query's `version`, which sets
-        # `was_read`. Mark the queries with this flag as recently used, so that they are
-        # not dropped.
+        # `was_read`. Mark the queries that have this flag set as recently used, so that
+        # they are not dropped.
         read = [live for live in self._queries.values() if live.was_read]
         async for live in self._lane.paced(read):
             if not live.is_dropped:

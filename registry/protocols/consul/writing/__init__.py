@@ -12,6 +12,6 @@ A request passes through these modules:
 ``service_writes``, ``check_writes`` and ``node_writes`` write services, checks and
 nodes. ``entry_writes`` combines the three for ``catalog/register``.
 
-Before a body is translated, the module ``spelling`` checks it for mistyped keys. After
-the translation, each field that was not read causes a warning.
+Before a body is translated, the module ``spelling`` checks it for mistyped field names.
+After the translation, each field that was not read causes a warning.
 """

@@ -34,8 +34,8 @@ from registry.support.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.wire.fields import invalid
 
 # How many previous owners of an id are remembered, by client address. When a service
-# moves from machine to machine, this many are enough to remember the old machines where
-# it still runs.
+# moves from machine to machine, this number is enough to cover the old machines on
+# which the service is still running.
 MAX_FORMER_ORIGINS = 8
 # For a node without an IP address, `registry import` makes up a client address that has
 # this prefix (RFC 6666).
@@ -145,9 +145,10 @@ def with_statuses(
     """Like ``merged``, for the status-only checks of ``catalog/register``.
 
     Such a check never replaces a check that has a TTL or a probe. If only the status is
-    new, the check stays as it is, and the caller reports the status afterwards. A check
-    that is sent without a ``Definition`` keeps its stored definition, because most
-    reads leave the definition out, and clients write back what they have read.
+    new, the check stays as it is, and the calling code stores the new status
+    afterwards. A check that is sent without a ``Definition`` keeps its stored
+    definition, because most reads leave the definition out, and clients write back what
+    they have read.
     """
     by_id = {check.id: check for check in former}
     for check in new:
@@ -206,7 +207,7 @@ def _kept_checks(
 
 
 def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedCheck]:
-    """Drop the kept checks whose default id has changed.
+    """Remove the checks from ``kept`` whose default id has changed.
 
     For example, ``service:ID`` becomes ``service:ID:1`` when a second check is added.
     No client would report results for the old id.
@@ -263,7 +264,7 @@ def _is_at(before: Registration, request: RegistrationRequest) -> bool:
 
 
 def _goes_by_results(request: RegistrationRequest) -> bool:
-    """True if each probed check can keep its own result, as in Consul."""
+    """True if each check that is probed keeps its own result, as in Consul."""
     return request.is_separate and not request.has_single_check and request.is_probed
 
 

@@ -133,9 +133,9 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
 async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
     """Store the result of a TTL check."""
     check_id = finding.check_id
-    # If another client has taken over the id, still accept a passing report from the
-    # previous client. After a 404, the previous client would register again and take
-    # the id back.
+    # If another client has taken over the id, still accept a passing result from the
+    # previous client. If it got a 404, the previous client would register again and
+    # take the id back.
     is_pass = finding.state is CheckState.PASSING
     owner = await lookups.check_owner(
         writer, check_id, allows_replaced=is_pass, revives=True
@@ -160,12 +160,12 @@ async def set_status(
 
 
 def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
-    """True if a catalog entry sends the status and output that the check already has.
+    """True if ``catalog/register`` sends a check's current status and output.
 
-    A tool sends such an entry when it reads a check and writes it back. The entry does
-    not count as a report, even if the check is still waiting for its first report. The
-    exception is a waiting check that ``catalog/register`` created. For that check, the
-    entry is the first report, and the result is False.
+    A tool sends such a request when it reads a check and writes it back. The request
+    does not count as a check result, even if the check is still waiting for its first
+    result. The exception is a waiting check that was created by ``catalog/register``.
+    For that check, the request is the first result, and this function returns False.
     """
     results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)

@@ -23,8 +23,8 @@ from registry.state.catalog import limits
 from registry.support.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 
 # These values are the same as in Consul. Consul's users rely on MIN_REMOVE_AFTER_S:
-# they often set DeregisterCriticalServiceAfter to a few seconds, which without this
-# minimum would remove a service that is still starting.
+# they often set DeregisterCriticalServiceAfter to a few seconds. Without the minimum,
+# that would remove a service that is still starting.
 DEFAULT_TIMEOUT_S = 10.0
 MIN_INTERVAL_S = 1.0
 MIN_REMOVE_AFTER_S = 60.0
@@ -44,7 +44,8 @@ STATES = {
 ID_PREFIX = "service:"
 
 _NO_AGENT = "no agent runs beside the service"
-# The keys of other kinds of checks, and why the registry cannot run them.
+# The fields that mark other kinds of checks, and why the registry cannot run those
+# checks.
 _NOT_OFFERED = {
     "DockerContainerID": _NO_AGENT,
     "Args": _NO_AGENT,

@@ -1,8 +1,8 @@
 """The ``Definition`` of a check in ``catalog/register``. No I/O.
 
 Such a check is never run, but Terraform reads its definition back and compares it.
-Because no probe uses the definition, its secrets are replaced with a placeholder before
-it is stored.
+Because no probe uses the definition, the definition is stored with a placeholder
+instead of its secrets.
 
 The definition is stored as JSON in one of the check's HTTP headers, like
 ``NamedCheck.alias``. Using a header avoids a new schema version: older replicas store

@@ -1,7 +1,8 @@
 """Reads a JSON object as Consul does. No I/O.
 
-Keys may have any letter case, with or without underscores. Null and other empty values
-mean absent, since Go's clients send all fields. Errors name a field as it was sent.
+Field names may have any letter case, with or without underscores. Null and other empty
+values count as absent, since Go's clients send all fields. Errors name a field as it
+was sent.
 
 A document tracks which fields were read, so that no field is dropped without a warning.
 """
@@ -24,7 +25,7 @@ from registry.wire.fields import kind_of
 MAX_SHOWN_KEY_CHARS = 64
 # The most field names that one warning lists.
 NAMED_AT_ONCE = 8
-# The size of two caches: the cache of key spellings, and the cache of durations.
+# The size of two caches: one for the spellings of field names, and one for durations.
 MAX_CACHED = 1_024
 
 _UNITS_S = {
@@ -63,7 +64,7 @@ def _seconds_in(text: str) -> float | None:
 
 
 class _Folded(dict[str, str]):
-    """Maps a key to lower case without underscores, and caches short keys."""
+    """Normalizes a field name to lower case without underscores. Caches short names."""
 
     def __missing__(self, key: str) -> str:
         found = key.lower().replace("_", "")
@@ -143,7 +144,8 @@ class Document:
     def skip_if(self, key: str, value: object) -> None:
         """Mark a field as read if it equals ``value``.
 
-        ``value`` is what we use in any case, so such a field needs no warning.
+        We use ``value`` whatever the client sends, so a field with that value needs no
+        warning.
         """
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
@@ -196,7 +198,7 @@ class Document:
         return fields.printable(self.as_sent(key, ""), self.name(key), max_length)
 
     def as_sent(self, key: str, default: object) -> object:
-        """Like ``get``, but empty values other than null stay as they are."""
+        """Like ``get``, but return an empty value as it is. Null counts as absent."""
         self.skip(key)
         return self._sent[self._written[_FOLDED[key]]] if self.has(key) else default
 
@@ -240,7 +242,7 @@ class Document:
         return max(low_s, found_s) if found_s > 0 else 0.0
 
     def mapping(self, key: str) -> Fields:
-        """Return an object whose keys the client chooses."""
+        """Return a JSON object whose field names are chosen by the client."""
         value = self.get(key)
         return _object(value, self.name(key)) if value else {}
 

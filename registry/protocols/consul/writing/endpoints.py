@@ -255,7 +255,8 @@ class Writes:
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
         remote.refuse_node(self._context.catalog, node, seen_by(request))
-        # A replica's node also shows the services on its host, so search there too.
+        # The node of a replica also shows the services on the replica's host, so search
+        # that host too.
         hosts = [
             host
             for name, host in agents.replicas(self._context)

@@ -8,9 +8,9 @@ ids of ours:
     private   derived from the id and the client; used if the plain id is taken
 
 A lookup tries the client's own registration first. A client that has no registration
-under the id may be an operator, or the owner coming through another proxy. Such a
-client gets another client's registration, if there is only one candidate. There are two
-exceptions:
+under the id may be an operator, or may be the registration's owner, connecting through
+another proxy. Such a client gets another client's registration, if there is only one
+candidate. There are two exceptions:
 
 - A client whose registration was replaced never gets the replacement. Otherwise it
   would deregister its successor when it stops.
@@ -48,7 +48,7 @@ _NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
 
 
 class Client(Struct, frozen=True, gc=False):
-    """Identifies a client, as its agent would in Consul.
+    """Identifies a client. In Consul, the client's local agent would identify it.
 
     A client is identified by its address, or by the node name in its request.
     """
@@ -91,7 +91,7 @@ class IdLookup(Struct, frozen=True, gc=False):
     """The result of a lookup."""
 
     registration: Registration | None = None
-    # False if a replica that is behind could have missed a better match.
+    # False if this replica may be behind, and so may have missed a better match.
     is_certain: bool = False
     # True if nothing was found because several registrations could be meant.
     is_ambiguous: bool = False
@@ -142,17 +142,17 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
     plain, private = plain_id(consul_id), private_id(consul_id, client)
     holder = scope.last_holder(plain)
     gone = None if holder is None else scope.catalog.tombstones.get(holder.service_id)
-    # The plain id can be reused if its last holder deregistered, or was this client.
-    # Otherwise keep the tombstone: the other client may come back, and must then learn
-    # that its registration has ended.
+    # The plain id can be reused if the registration that last had it was deregistered,
+    # or belonged to this client. Otherwise keep the tombstone: the other client may
+    # come back, and must then learn that its registration has ended.
     if gone and (
         kind_of(gone.cause) is CauseKind.DEREGISTERED or client.owns(gone.registration)
     ):
         holder = None
     if holder is None or _is_earlier_run(holder, service, client):
-        # If the token cannot use the plain id, fall back to the private id. Replicas of
-        # release 0.2.0 do not support substitute ids (see `scope.py`), but they do look
-        # up the private id.
+        # If the client's token may not use the plain id, fall back to the private id.
+        # Replicas of release 0.2.0 do not support the alternative, a substitute id (see
+        # `scope.py`), but they do look up the private id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -160,7 +160,7 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
 def _at_its_address(
     scope: Scope, service: SentService, client: Client
 ) -> Registration | None:
-    """Find the node's registration of a service by the service's address.
+    """Find a service's registration on the client's node, searching by address.
 
     A lookup by id can miss the registration, because it may be stored under another
     client's private id.
@@ -201,7 +201,7 @@ def own_registrations(
 
     Usually there is at most one. There can be several if one of them got its
     ``service_id`` from a replica that was behind, or if the client registered them with
-    tokens that cover fewer services than its current token.
+    earlier tokens, which covered fewer services than its current token does.
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
@@ -211,7 +211,7 @@ def own_registrations(
 
 
 def find_service(scope: Scope, consul_id: str, client: Client) -> IdLookup:
-    """Return the registration that a client means by the id of a service."""
+    """Find the registration for a service id that the client sent."""
     if own := own_registrations(scope, consul_id, client):
         return IdLookup(own[0], is_certain=True)
     plain = scope.exact(plain_id(consul_id))
@@ -236,7 +236,7 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> IdLookup:
 
 
 def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
-    """Return the registration that has the check which a client means."""
+    """Find the registration for a check id that the client sent."""
     owners = iter(scope.catalog.results.owners(check_id))
     only = scope.exact(next(owners, ""))
     # A fast path for nearly all reports, which avoids computing a private id.
@@ -283,7 +283,7 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 
 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
-    """Yield the registrations that have a check, newest first.
+    """Yield the registrations that have the check ``check_id``, newest first.
 
     Yield None in place of a machine record, or of a registration outside the scope.
     """
@@ -297,9 +297,9 @@ def has_check(owner: Registration, check_id: str) -> bool:
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
-    """Find a TTL check's registration after another service took over its address.
+    """Find a TTL check's registration if another service has taken its address.
 
-    The result has ``is_certain`` if the registration belongs to this client.
+    ``is_certain`` is true in the result if the registration belongs to this client.
     """
     replaced = scope.catalog.tombstones.replaced_with(check_id)
     owners = [r for r in replaced if scope.covers(r.name)]
@@ -361,7 +361,7 @@ def _namesakes(
 ) -> Iterator[Registration]:
     """Yield the registrations in ``among`` that have this Consul id.
 
-    Skip a registration unless its service is the service that last held the plain id.
+    Only the service that last held the plain id is considered.
     """
     first = scope.last_holder(plain_id(consul_id))
     if first is None:

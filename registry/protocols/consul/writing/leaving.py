@@ -93,7 +93,7 @@ def _is_of_agent(record: Registration, machine: str) -> bool:
 
 
 def _services(writer: Writer) -> list[Registration]:
-    """Return the machine's registrations that came through the agent's paths."""
+    """Return the machine's registrations that were made under ``agent/``."""
     found = {r.service_id: r for r in lookups.guests(writer)}
     if writer.client.node:
         of_client = Client(writer.client.node).registrations(writer.catalog)

@@ -110,7 +110,7 @@ def _find_check(writer: Writer, check_id: str) -> IdLookup:
 
 
 async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
-    """Restore the check's registration if another service took its address.
+    """Restore the check's registration if another service took over its address.
 
     ``present`` is the result of the ordinary lookup. Another client's registration is
     restored only if that lookup found no candidate.
@@ -149,7 +149,10 @@ def _why_not(writer: Writer, found: IdLookup) -> str:
 
 
 def _records(writer: Writer) -> list[Registration]:
-    """Return the machine's records that cover a service the client may register."""
+    """Return the machine's records that apply to any of the client's services.
+
+    The client's services are those that it may register.
+    """
     found = writer.catalog.machines.find(writer.client.machine)
     return [
         each.registration
@@ -216,7 +219,8 @@ def guests(writer: Writer) -> list[Registration]:
     return [guest for guest in found if writer.scope.covers(guest.name)]
 
 
-# Clients look for the words "Unknown service ID" and "Unknown check ID".
+# Clients look for the words "Unknown service ID" and "Unknown check ID" in these error
+# messages.
 
 
 def unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:

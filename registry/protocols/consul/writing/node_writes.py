@@ -15,8 +15,8 @@ from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
 from registry.support.names.addresses import canonical_host
 
-# One request about a node removes or moves at most this many registrations or sessions.
-# If there are more, the client is told to repeat the request.
+# A single request about a node may remove or move at most this many registrations or
+# sessions. If there are more, the client is told to repeat the request.
 MAX_OF_A_NODE = 1_000
 # Above this many machine records, registering a service no longer creates a record for
 # its node. Some registrators name a new node for each pod and never deregister it, and
@@ -105,8 +105,8 @@ async def deregister(writer: Writer) -> None:
     await writer.catch_up()
     found = {guest.service_id: guest for guest in lookups.guests(writer)}
     if writer.context.config.consul.agent_per_machine:
-        # Also find the services that the machine registered before this setting was
-        # enabled. They are shown on other nodes.
+        # Also find the services that the machine registered before `agent_per_machine`
+        # was enabled. Those services are shown on other nodes.
         older = Client(writer.client.node).registrations(writer.catalog)
         found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
     await for_each(list(found.values()), writer.end_if_there, "deregistered")
@@ -118,7 +118,7 @@ async def deregister(writer: Writer) -> None:
 
 
 async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
-    """Begin or end the maintenance of the machine, for the client's services."""
+    """Begin or end a machine's maintenance, which covers the client's services."""
     writer.permissions.permit_any()
     await writer.catch_up()
     writer.need_machines("the maintenance of a node")

@@ -1,4 +1,4 @@
-"""Finds a client's address, including one that a proxy forwards in a header.
+"""Finds a client's address, even if a proxy forwards that address in a header.
 
 The address distinguishes clients, and is the default host of their services. A client
 can forge the forwarding headers, but gains nothing from that. A forged address only

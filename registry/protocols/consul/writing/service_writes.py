@@ -31,8 +31,8 @@ async def register(
 async def finish_registering(writer: Writer, service: SentService) -> None:
     """Clean up after registering a service.
 
-    Remove the client's older registrations of the same id, and the node's checks that
-    have the id of one of the service's checks.
+    Remove the client's older registrations of the same id. Also remove a check from the
+    node if one of the service's checks has the same id.
     """
     # The write made this replica catch up, so it may now see an older registration that
     # it lacked before.
@@ -98,7 +98,7 @@ async def try_to_register(
 
 
 def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
-    """Return the other services at the request's address that it may replace."""
+    """Return the other services at the address that the request may replace."""
     if not (writer.registrar.settings.exclusive and writer.permissions.covers_all()):
         return set()
     names = writer.catalog.instances.addresses.services_at(request.host, request.port)

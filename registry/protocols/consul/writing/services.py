@@ -48,7 +48,7 @@ class SentService(Struct, frozen=True, gc=False):
 
 
 class CatalogCheck(Struct, frozen=True, gc=False):
-    """A check in the body of ``catalog/register``, with the status that it has now."""
+    """A check in the body of ``catalog/register``, and the check's current status."""
 
     # The id of its service; empty for a check of the node.
     consul_id: str
@@ -72,7 +72,8 @@ class Node(Struct, frozen=True, gc=False):
     def keeps_known(self) -> bool:
         """True if the request leaves an existing node unchanged.
 
-        It does if it has ``SkipNodeUpdate``, or nothing but the node's name.
+        That is the case if the request sets ``SkipNodeUpdate``, or if it gives only the
+        node's name.
         """
         said = (self.address, self.id, self.tagged_addresses, self.metadata)
         return self.skips_update or not any(said)
@@ -134,8 +135,9 @@ def checked_service(definition: Document) -> str:
 
 
 def _node(body: Document) -> Node:
-    # Release 0.2.0 accepted any value for these two fields. We therefore do not mark an
-    # invalid value as read, which causes a warning instead of an error.
+    # Release 0.2.0 accepted any value for these two fields, so an invalid value must
+    # not be an error. We just do not mark the field as read, and unread fields cause a
+    # warning.
     node_id, tagged = body.peek("ID"), body.peek("TaggedAddresses")
     if _is_short_text(node_id):
         body.skip("ID")

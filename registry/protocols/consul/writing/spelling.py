@@ -1,9 +1,9 @@
-"""Finds the keys in a body that are not fields of Consul's API. No I/O.
+"""Finds the fields in a body that Consul's API does not have. No I/O.
 
 If we ignored a mistyped ``Check``, the service would stay listed forever. If we ignored
-a mistyped ``ServiceID``, the request would deregister a whole node. A key that
-resembles a known field is therefore refused with InvalidField. Other unknown keys only
-cause a warning, because they may be fields of a newer Consul.
+a mistyped ``ServiceID``, the request would deregister a whole node. An unknown field
+that resembles a known field is therefore refused with InvalidField. Other unknown
+fields only cause a warning, because they may be fields of a newer Consul.
 
 The lists of fields below come from Consul 1.21 and its clients. They include the fields
 of responses, because clients send back what they have read. If a known field has a

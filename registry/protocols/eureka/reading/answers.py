@@ -32,8 +32,8 @@ MAX_RENDERINGS = 1_000
 LARGE = 2_000
 REUSE_S = 0.5
 MAX_LARGE = 2
-# A cached delta (list of recent changes) is rebuilt at this interval, so that old
-# changes drop out of it.
+# A cached delta (list of recent changes) is rebuilt at this interval, so that it stops
+# showing old changes.
 DELTA_STEP_S = 10.0
 PIECE_BYTES = 256 * 1024
 # The version in a list for a VIP address. Netflix's server also sends -1 there.
@@ -184,7 +184,8 @@ class Answers:
         async for _ in self._lane.paced(_steps(query, state, remote, pieces)):
             pass
         if pieces and query.is_gzip:
-            # Cache only the compressed list, because the plain one may be too large.
+            # Cache only the compressed list, because the uncompressed list may be too
+            # large.
             pieces = await gzip(pieces)
         return RenderedList(pieces or None, stamp, taken_s, is_large)
 

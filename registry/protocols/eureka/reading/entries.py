@@ -51,7 +51,7 @@ class Names(msgspec.Struct, frozen=True, gc=False):
 
     # Our name for the service. The permissions of tokens refer to this name.
     service: str
-    # The Java clients and py-eureka-client identify instances by this.
+    # The Java clients and py-eureka-client identify instances by application and id.
     identity: Identity
     # eureka-js-client identifies instances by this address.
     address: Address
@@ -59,8 +59,8 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     secure_vips: str
     # A second instance id that clients may use in URL paths. Usually empty.
     alias: str = ""
-    # The name of another token's service, if that service had this application name
-    # first. Usually empty.
+    # The service that had this application name first, if that service belongs to
+    # another token. Usually empty.
     senior: str = ""
     # The datacenter from which a link copied the instance. Empty if it is local.
     datacenter: str = ""
@@ -76,10 +76,10 @@ class Names(msgspec.Struct, frozen=True, gc=False):
 
 
 class Mirrored(msgspec.Struct, gc=False):
-    """One instance in the mirror, our copy of the catalog in Eureka's terms.
+    """One instance in the mirror, which holds the catalog in Eureka's format.
 
-    When the instance changes, the entry is replaced. Only the cached JSON and XML are
-    filled in later.
+    When the instance changes, the entry is replaced. An entry is never modified, except
+    that its cached JSON and XML are filled in on demand.
     """
 
     sighting: Sighting

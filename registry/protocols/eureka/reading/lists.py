@@ -87,15 +87,16 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """List each recently changed instance once, in its current state.
 
     If the mirror may have missed recent changes, list all instances. After such a
-    delta, the only possible error in the client's list is an instance that has been
-    deleted. The client detects that error from the hash code, and fetches the full
-    list.
+    delta, the only possible error in the client's list is that it still contains a
+    deleted instance. The client detects that error from the hash code, and fetches the
+    full list.
 
     Within each application, deleted instances come after added and modified ones. The
-    reason is that when a Java client meets an application that it does not know, it
-    copies all of that application's instances, including deleted ones that it has
-    already processed. One exception: an instance at the address of a deleted instance
-    comes after the deletion, because some clients identify instances by address.
+    reason is how a Java client handles an application that is new to it. The client
+    copies all of that application's instances from the delta, including deleted ones
+    that it has already processed. One exception: an instance at the address of a
+    deleted instance comes after the deletion, because some clients identify instances
+    by address.
     """
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)

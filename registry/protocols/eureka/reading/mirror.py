@@ -66,7 +66,7 @@ class By(StrEnum):
     SECURE_VIP = "secure VIP address"
 
 
-# A lookup key, such as "application:SHOP". See ``term_of``.
+# A lookup term, such as "application:SHOP". See ``term_of``.
 Term = str
 
 
@@ -76,8 +76,8 @@ class State:
 
     entries: list[Mirrored]
     version: int
-    # Only for deltas: the deleted entries, oldest first, and the time from which
-    # changes are included.
+    # The following fields are used only for deltas. `deleted` has the deleted entries,
+    # oldest first. A delta includes the changes since `since_s`.
     deleted: Sequence[Mirrored] = ()
     since_s: float = inf
     is_complete: bool = True
@@ -99,9 +99,9 @@ class Mirror(Listener):
         self._max_deleted = max_deleted
         self._is_used = False
         self._entries: dict[InstanceKey, Mirrored] = {}
-        # Maps a lookup key to its entries by revision, oldest first. The inner keys are
-        # ints, because with tuples the garbage collector would have to visit all these
-        # dicts.
+        # Maps a lookup term, such as an application's name, to its entries by revision,
+        # oldest first. The inner keys are ints, because with tuples the garbage
+        # collector would have to visit all these dicts.
         self._found: dict[Term, dict[int, Mirrored]] = {}
         # Deleted entries by their Eureka names, oldest first. They are not stored by
         # catalog key, because clients know instances only by those names. An instance
@@ -115,8 +115,8 @@ class Mirror(Listener):
         self._reserves: dict[str, set[InstanceKey]] = {}
         # Counts our own listed instances for each application and each VIP address.
         self._served: Counter[Term] = Counter()
-        # Maps a lookup key to the stand-ins (failover instances) that have this name in
-        # their own datacenter.
+        # Maps a lookup term, such as an application's name, to the stand-ins (failover
+        # instances) that have that name in their own datacenter.
         self._stand_ins: dict[Term, set[InstanceKey]] = {}
         # The pending work: first the queued changes, then a full scan of the catalog,
         # and then `_due`.
@@ -159,18 +159,18 @@ class Mirror(Listener):
         return len(found), next(reversed(found), 0)
 
     def size(self, term: Term | None) -> int:
-        """Return how many entries have this lookup key.
+        """Return how many entries match this lookup term.
 
         With None, count all entries.
         """
         return len(self._entries if term is None else self._found.get(term, ()))
 
     def find(self, term: Term) -> list[Mirrored]:
-        """Return the entries for a lookup key: an application, id or VIP address."""
+        """Return the entries for a lookup term: an application, id or VIP address."""
         return list(self._found.get(term, {}).values())
 
     def services(self, term: Term, may_read: Callable[[str], bool]) -> set[str]:
-        """Return the visible services that have an entry under a lookup key.
+        """Return the visible services that have an entry for a lookup term.
 
         ``may_read`` decides which services the client may see. Only the first 20
         entries are examined.
@@ -302,7 +302,7 @@ class Mirror(Listener):
         self._delete(entry)
 
     def _changed_s(self, sighting: Sighting | None) -> float:
-        """Estimate the monotonic time of an instance's last change from its wall time.
+        """Estimate when an instance last changed, converting wall to monotonic time.
 
         A wrong estimate is harmless.
         """
@@ -389,7 +389,8 @@ class Mirror(Listener):
     def _admit_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
         """Index a new failover instance.
 
-        Take away each of its names that a local instance is already using.
+        If a local instance is already using one of the failover instance's names, take
+        that name away from the failover instance.
         """
         names, served = entry.names, self._served
         for term in _called_terms(names):
@@ -401,8 +402,9 @@ class Mirror(Listener):
 
         app, instance_id = names.identity
         if term_of(By.APP, app) in served:
-            # An instance must have an application name, so change this name instead of
-            # removing it. Callers can still find the instance by its other names.
+            # An instance must have an application name, so rename its application
+            # instead of removing the name. Callers can still find the instance by its
+            # other names.
             app = remote_name(app, names.datacenter).upper()
         entry.names = replace(
             names,
@@ -455,12 +457,13 @@ class RemoteMirror(Mirror):
         return self._remote_keys()
 
     def _recall_deletions(self) -> Iterator[None]:
-        # Only eureka-js-client needs old deletions, and it does not support regions.
+        # Recall nothing. Only eureka-js-client needs old deletions, and that client
+        # does not support regions.
         return iter(())
 
 
 def term_of(by: By, text: str) -> Term:
-    """Return the lookup key for a name, ignoring letter case."""
+    """Return the lookup term for a name, ignoring letter case."""
     return f"{by}:{text.upper()}"
 
 
@@ -479,7 +482,7 @@ def _called_terms(names: Names) -> set[Term]:
 def _group_of(sighting: Sighting) -> str:
     """Return the key of an instance's group.
 
-    A group consists of the instances among which the calls to one name are divided.
+    A group consists of the instances that share the calls to one name.
     """
     registration = sighting.instance.registration
     is_barred = registration.bars and barred_by(registration)

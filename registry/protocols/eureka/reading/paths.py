@@ -120,9 +120,9 @@ class Reads:
 
     async def _delta(self, request: Request) -> Reply:
         # A partitioned replica must refuse, because Java's clients poll the same server
-        # until it fails, even if their heartbeats go to another server. Refusing is
-        # safe: a client that asks for a delta already has a list, and keeps that list
-        # if all servers fail.
+        # until it fails, even if their heartbeats already go to another server.
+        # Refusing is safe: a client that asks for a delta already has a list, and keeps
+        # that list if all servers fail.
         refuse_if_partitioned(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = replace(_query(request), regions=_regions(request))
@@ -157,7 +157,7 @@ class Reads:
         return reply
 
     def _linked(self, query: Query) -> Query:
-        """Remove the regions that are not linked datacenters from a query.
+        """Return the query with only those regions that are linked datacenters.
 
         Links can change, so this is also done each time a cached response is reused.
         """

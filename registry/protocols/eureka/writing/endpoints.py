@@ -27,11 +27,12 @@ from registry.protocols.writes import ROUTINE_WRITE, WRITE, Permissions, by_our_
 from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
-# Clients send these query options routinely, so they cause no warning. Netflix's server
-# ignores them on the same paths as we do, except in requests from other Eureka servers.
+# Clients send these query options routinely, so they cause no warning. Where we ignore
+# them, Netflix's server ignores them too, unless the request comes from another Eureka
+# server.
 _REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
-# Skip the check for a partition if this replica has committed a heartbeat within this
-# many seconds.
+# Do not test whether this replica is partitioned if it has committed a heartbeat within
+# this many seconds.
 _FRESH_S = 0.1
 # Module-level aliases, because looking up an enum member is slow.
 _DOWN, _REGISTER = EurekaStatus.DOWN, Permission.REGISTER
@@ -78,7 +79,8 @@ class Writes:
             sent = await writer.with_secrets(sent)
         wanted = request_of(sent, noted)
         subject["host"] = wanted.host
-        # Called only for its warning about a host that other machines cannot reach.
+        # `by_our_rule` is called only because it warns if other machines cannot reach
+        # the host.
         peer = request.remote or ""
         by_our_rule("host", wanted.host, "hostName", noted, peer)
         await writer.register(sent, wanted)
@@ -148,7 +150,8 @@ class Writes:
         self, request: Request, write: Callable[[Writer], Awaitable[None]]
     ) -> Reply:
         """Write to the instance that the path names by its id, or else by its alias."""
-        # Strip spaces, as registration does with the id.
+        # Strip spaces from the id, because they are also stripped when the instance
+        # registers.
         named = request.match_info["instance_id"].strip()
         try:
             await write(self._writer(request, named))

@@ -92,7 +92,7 @@ class _Object:
         return None if _is_absent(value) else value
 
     def has_exactly(self, key: str) -> bool:
-        """True if the key is present in this exact letter case, as Eureka needs."""
+        """True if the field is present in this exact letter case, as Eureka needs."""
         return self._sent.get(key) is not None
 
     def warn(self, key: str, what: str) -> None:

@@ -1,4 +1,4 @@
-"""Carries out one write of a Eureka client with our own use cases.
+"""Carries out one write of a Eureka client by calling our own use cases.
 
 This replica may be behind the leader. It therefore catches up before it responds with
 404 or deregisters anything. A registration is written only if the registration that it
@@ -226,7 +226,8 @@ class Writer(BaseWriter):
 
     def confirm(self, last_dirty_ms: int, sender: Sender, *, says_down: bool) -> None:
         """After a renewal, raise UnknownServiceId if the client must register."""
-        # This replica has applied the renewal, so it also has all earlier writes.
+        # This replica has applied the renewal, so it has also applied all earlier
+        # writes.
         if not self._is_current(last_dirty_ms, says_down):
             if sender.waited_s and self._living() is None:
                 # The instance was deregistered while this heartbeat waited. Respond
@@ -293,8 +294,8 @@ class Writer(BaseWriter):
     async def remove_override(self, status: EurekaStatus | None) -> None:
         """End the status override, if there is one.
 
-        In that case ``status``, if given, replaces the status that the client
-        registered.
+        If an override ends and ``status`` is given, ``status`` replaces the status that
+        the client registered.
         """
         await self.catch_up()
         if self._override(self._found().service_id) is not None:
@@ -393,7 +394,7 @@ class Writer(BaseWriter):
         return found if self.scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
-        """Return the ended registration if another service has taken its address.
+        """Return the instance's old registration if another service took its address.
 
         Return None if a heartbeat can no longer restore the registration.
         """

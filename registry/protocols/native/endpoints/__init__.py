@@ -17,7 +17,7 @@ from registry.protocols.native.messages import parameters
 from registry.protocols.native.problems import Problems
 from registry.wire.fields import Schema, Table
 
-# The name of the policy's schema, which is both a request body and a response.
+# The name of the policy's schema. Both request bodies and responses use that schema.
 POLICY = "Policy"
 # Describes a response body: one type, or a tuple of possible types. A string is either
 # a content type or POLICY.
@@ -71,7 +71,10 @@ class Endpoint:
 
 
 class Endpoints:
-    """A group of handlers. A handler parses, calls a use case, and renders."""
+    """A group of handlers.
+
+    Each handler parses a request, calls a use case, and renders the response.
+    """
 
     # The heading in the OpenAPI document.
     subject: ClassVar[str]

@@ -143,8 +143,8 @@ def _breaker_of(instance: Instance) -> wire.Breaker:
     )
 
 
-# In these states, ``limit_ms`` is how long the state that an operator forced lasts. In
-# other states, it is the time limit for trial calls.
+# In these states, which an operator has forced, ``limit_ms`` is how long the state
+# lasts. In other states, ``limit_ms`` is the time limit for trial calls.
 _LIMITED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 

@@ -303,8 +303,9 @@ def _living_body(
     )
     fields = msgspec.to_builtins(living)
     if plans and (plan := plans[0]).is_lenient:
-        # Merge the fields of a lenient check in as a dict, not as a struct. The name of
-        # one field is the kind of check that the client sent, which may be any text.
+        # Add the fields of a lenient check as a dict, because a struct needs fixed
+        # field names. One field is named after the kind of check that the client sent,
+        # which may be any text.
         fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
     if instance.registration.check is None:
         # If no check was registered, earlier releases put `check` and `drain` at the

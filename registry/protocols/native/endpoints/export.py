@@ -22,8 +22,9 @@ from registry.protocols.native.messages import export
 from registry.protocols.native.rules import READ_SOME
 from registry.wire.syncs import Export, ExportedAddress
 
-# A link's blocked request checks for changes at most this often. Otherwise every write
-# would cost work for every link, even a write to a service that the link does not copy.
+# A link's long-polling request checks for changes at most this often. Otherwise every
+# write would cost work for every link, even a write to a service that the link does not
+# copy.
 LOOK_AGAIN_S = 0.05
 
 

@@ -19,8 +19,8 @@ from registry.support.wording.visible import visible
 from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
-# The *filler* of a limit is the name of its largest consumer. A metric label shows at
-# most this many folders and characters of that name.
+# The *filler* of a limit is the name of its largest consumer. A metric label shows that
+# name cut to MAX_LABEL_FOLDERS folders and MAX_LABEL_CHARS characters.
 MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 
 
@@ -42,8 +42,8 @@ class LimitsApi(Endpoints):
     async def limits(self, request: web.Request) -> web.Response:
         """Show how full each limit is.
 
-        The totals for keys and locks are shown only to clients that may also see them
-        in `GET /cluster`.
+        The totals for keys and locks are shown only to clients that may also see those
+        totals in `GET /cluster`.
         """
         hidden: list[str] = []
         if not may(request, Permission.DISCOVER, EVERY):

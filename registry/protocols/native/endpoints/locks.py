@@ -61,9 +61,9 @@ def fenced(request: Request) -> Iterable[str]:
     """Validate the options for breaking a lock.
 
     Return the services for which the client needs `admin`, which is all of them. The
-    options are validated before the permission is checked. A client that meant to
-    release a lock but left out its id is then told so, instead of being told that it
-    needs `admin`.
+    options are validated before the permission is checked. That helps a client that
+    meant to release a lock but left out its id: it learns of that mistake, instead of
+    being told that it needs `admin`.
     """
     locks.fence_to_break(request.query)
     return (EVERY,)
@@ -241,9 +241,9 @@ class LocksApi(Endpoints):
     def _shown(self, request: Request, name: str) -> Lock:
         """Describe a lock, hiding the holder's token name where necessary.
 
-        The name is hidden only for elections, which every reader of the service can
-        see. Other locks are visible only to their contenders and to clients that may
-        discover all services.
+        The name is hidden only for an election, because every reader of the service can
+        see the election. Other locks are visible only to their contenders and to
+        clients that may discover all services.
         """
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):

@@ -1,7 +1,7 @@
 """`/machines`: lists machines, begins and ends their maintenance, and removes them.
 
-A client sees and changes a machine only as far as the services in its token are
-affected. As with drains, the replica catches up with all acknowledged writes before it
+What a client sees and changes on a machine is limited to the services that its token
+covers. As with drains, the replica catches up with all acknowledged writes before it
 changes a machine.
 """
 
@@ -170,8 +170,8 @@ class MachinesApi(Endpoints):
     ) -> None:
         """Warn about the effects of a maintenance.
 
-        It may leave a service without healthy instances, or miss services on the
-        machine that the client may not register.
+        The maintenance may leave a service without healthy instances. It may also miss
+        some of the machine's services, because the client may not register them.
         """
         sees, permissions = seen_by(request), Permissions(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):
@@ -205,7 +205,7 @@ class MachinesApi(Endpoints):
         return _written(machine.name, self._context.catalog.index, ended=ended)
 
     def _warn_of_syncs(self, request: web.Request, machine: Machine) -> None:
-        """Warn if ending a maintenance relists copies whose sync is not running."""
+        """Warn if ending a maintenance relists copies of a sync that is not running."""
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         copies = filter(None, (each.registration.copy for each in machine.instances))
         for name in sorted({copy.sync for copy in copies}):
@@ -237,7 +237,7 @@ class MachinesApi(Endpoints):
     async def _to_write(
         self, request: web.Request, *, is_bounded: bool = True
     ) -> tuple[Machine, MachineWriter, float]:
-        """Return the machine that the path names, a writer and the write's deadline."""
+        """Return the machine named in the path, a writer, and the write's deadline."""
         word, permissions = parameters.MACHINE.read(request), Permissions(request)
         permissions.permit_any()
         context, deadline_s = self._context, self._context.deadline_s()
@@ -283,8 +283,8 @@ def _warn_of_remaining(
 ) -> None:
     """Warn about the machine's records that were not removed.
 
-    If no record was removed, and the client may not change one of them, raise
-    NotPermitted instead.
+    Raise NotPermitted instead if no record was removed, and at least one record is
+    beyond the client's permissions.
     """
     ids = {record.service_id for record in gone}
     for r in (record.shown.registration for record in seen):

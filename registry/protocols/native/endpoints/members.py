@@ -12,8 +12,8 @@ from registry.protocols.native.problems import Problems
 from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import Roster, RosterAfterAdding
 
-# These codes say why a replica could not join. Adding the replica resolves them, so the
-# response does not report them.
+# These problem codes say why a replica could not join. Adding the replica resolves
+# those problems, so the response does not report them.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
 _MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)

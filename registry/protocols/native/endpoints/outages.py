@@ -40,8 +40,8 @@ SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # catalog. The response is therefore cached, for KEPT_FOR_S times the number of
 # instances, but at most for MAX_KEPT_S.
 KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
-# The most responses to `/failures` that are cached. There is one for each set of
-# permissions.
+# The most responses to `/failures` that are cached. One response is cached for each set
+# of permissions.
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {

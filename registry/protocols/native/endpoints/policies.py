@@ -105,9 +105,9 @@ class PolicyApi(Endpoints):
         after, limit = (option.read(request.query) for option in options.PAGE)
         provenance = await context.reach(options.consistency(request.rel_url))
         if not context.catalog.rules.guarded_expectations:
-            # Before the upgrade, the cluster cannot do the conditional writes that
-            # `registry apply` needs. That command sends this request first, so the
-            # error stops it before it writes anything.
+            # Until the upgrade is finalized, the cluster cannot do the conditional
+            # writes that `registry apply` needs. That command begins by sending this
+            # request, so the error stops the command before it writes anything.
             advice = "this works after `registry upgrade finalize`"
             raise feature_is_off(context.catalog.rules.schema, advice)
         headers = read_headers(context.catalog.index, provenance)
@@ -335,9 +335,9 @@ class PolicyApi(Endpoints):
     def _warn_of_release(
         self, request: web.Request, name: str, written: PolicyWritten
     ) -> None:
-        # Look in the history for the canary release that this write replaced. Reading
-        # the release before the write would be unreliable, because this replica may
-        # have been behind then.
+        # Search the policy's history for the canary release that this write replaced.
+        # Looking the release up before the write would be unreliable, because this
+        # replica may have been behind at that time.
         changes = pairwise(self._context.catalog.policies.changes(name))
         releases = {new.at_ms: (old.release, new.release) for old, new in changes}
         for text in ending(*releases.get(written.at_ms, (None, None))):

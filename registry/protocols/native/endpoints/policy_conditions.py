@@ -19,8 +19,8 @@ from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.wire.fields import STRING, Kind, one_of, pattern_schema
 
-# A policy's author is truncated to this length. Longer names occur for service
-# accounts, whose names come from their token issuer.
+# A policy's author is truncated to this length. Service accounts can have longer names,
+# because their names come from their token issuer.
 MAX_AUTHOR_LENGTH = 100
 ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
 # ``expected_of`` checks these headers together.
@@ -114,7 +114,7 @@ def author_of(request: web.Request) -> str:
 
 
 def authors_for(request: web.Request, service: str) -> Callable[[str], str]:
-    """Return a function that masks a policy's author if the client may not see it."""
+    """Return a function that masks a policy's author from unauthorized clients."""
     sees = seen_by(request)
     shares_permission = may(request, Permission.POLICY, service)
     return partial(token_name_for, sees=sees, shares_permission=shares_permission)

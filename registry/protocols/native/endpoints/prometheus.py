@@ -38,8 +38,8 @@ from registry.support.names.labels import labels_of
 from registry.support.names.remote_names import is_remote
 from registry.wire.instances import Targets
 
-# A list with more targets is refused. The limit is far more than one Prometheus can
-# scrape.
+# A list with more targets is refused. The limit is far above what a single Prometheus
+# server can scrape.
 MAX_TARGETS = 50_000
 # The number of targets in one piece of the response.
 PIECE = 100
@@ -95,7 +95,7 @@ class PrometheusApi(Endpoints):
         self, request: web.Request, names: frozenset[str] | None, wanted: InstanceFilter
     ) -> web.Response:
         # This call does not wait, because its deadline is now. It only finds out how
-        # old the list may be.
+        # far this replica's data may be out of date.
         provenance = await self._context.discovery.reach(
             PLAIN, deadline_s=self._context.clock.now_s()
         )

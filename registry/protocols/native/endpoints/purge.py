@@ -1,4 +1,4 @@
-"""`/purge/{kind}`: previews and removes what a client has leaked, by name or prefix.
+"""`/purge/{kind}`: previews and removes leaked items, by name or prefix.
 
 A purge proposes ordinary removal commands in small batches, and waits for each batch
 before it proposes the next. Other clients' writes therefore never queue behind more
@@ -63,8 +63,8 @@ MAX_EXAMPLES = 5
 
 _OF_SERVICES = ("services", "policies", "expectations", "drains")
 _GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
-# Matches a part of a name that looks generated: it is a single digit, or contains two
-# digits. Words such as `s3` do not match.
+# Matches a part of a name if that part looks generated: the part is a single digit, or
+# contains two digits. Words such as `s3` do not match.
 _NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
@@ -75,8 +75,8 @@ class _Item(NamedTuple):
     position: int
     is_in_use: bool
     removal: Proposable
-    # How many records the item's removal changes. The sum of these costs limits the
-    # size of a batch.
+    # The number of records that change when this item is removed. The sum of these
+    # costs limits the size of a batch.
     cost: int = 1
 
 
@@ -143,7 +143,7 @@ class PurgeApi(Endpoints):
         refused=(*problems.WRITE, InvalidField),
     )
     async def purge(self, request: web.Request) -> web.Response:
-        """Remove matching items for about a second. This is safe to retry."""
+        """Remove matching items, and stop after about a second. Safe to retry."""
         wanted, index = await self._wanted(request), options.index(request)
         clock, removed, cost = self._context.clock, 0, 0
         until_s = clock.now_s() + ROUND_S
@@ -199,7 +199,8 @@ class PurgeApi(Endpoints):
     def _items(self, request: web.Request, kind: str) -> Iterator[_Item | None]:
         """Yield all items of a kind, with None for those the client may not remove.
 
-        Each loop iterates over a copy, because the caller awaits in between.
+        Each loop iterates over a copy of its collection, because the caller awaits
+        between items.
         """
         context, catalog = self._context, self._context.catalog
         at_ms, services = context.clock.wall_ms(), catalog.instances.services

@@ -122,8 +122,8 @@ class RegistrationsApi(Endpoints):
     ) -> tuple[NamedCheck, ...]:
         """Return the stored checks that a client may have copied from a lookup.
 
-        A lookup leaves out a check's secrets. If a client sends such checks back, the
-        stored checks stay, but only at the same host and port.
+        A lookup leaves out a check's secrets. If a client sends such checks back, we
+        keep the stored checks, provided that the host and port are unchanged.
         """
         sent, permissions = registration.parse(body), Permissions(request)
         permit(request, Permission.REGISTER, sent.name)

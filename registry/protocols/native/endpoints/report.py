@@ -50,9 +50,9 @@ class ReportApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._traffic_of = context.traffic_of
-        # Reports are accepted only once the replica has caught up. A replica that has
-        # caught up stays so (invariant I10 in docs/internals/architecture.md), so this
-        # flag can be cached.
+        # Reports are accepted only once the replica has caught up. Once a replica has
+        # caught up, it counts as caught up for good (invariant I10 in
+        # docs/internals/architecture.md), so this flag can be cached.
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
 

@@ -205,10 +205,10 @@ class RouteApi(Endpoints):
         except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
             # If the client's zone or filters may be why the pick failed, record the
-            # lookup as unmatched. Do not do so for a retry (`exclude`), because that
-            # client has already got an instance. Do not do so if only the policy's
-            # routes are the cause, either: they are checked when the service's state is
-            # computed.
+            # lookup as unmatched. A retry (`exclude`) is an exception, because that
+            # client has already got an instance. A failure caused only by the policy's
+            # routes is not recorded as unmatched either, because routes are checked
+            # when the service's state is computed.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
                 way += UNMATCHED
             raise
@@ -263,7 +263,8 @@ class RouteApi(Endpoints):
             self._rotations.touch(name)
             self._rotations.resize(name, rotation.size_bytes)
         reply = rotation.replies[turn]
-        # The headers about a datacenter's link contain its age, so they are not cached.
+        # The headers about a datacenter's link contain the link's current age, so they
+        # are not cached.
         if rotation.instances[turn].registration.datacenter:
             link = datacenters.link_headers(context, name)
             return Reply(200, (*link.items(), *reply.headers), reply.body)

@@ -274,8 +274,8 @@ class ServicesApi(Endpoints):
         if asked is not None:
             known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
-            # Include the policy's index only if the list is current. Otherwise the
-            # client could skip a change of the list.
+            # Raise the returned index to the policy's index only if the list is
+            # current. Otherwise the client could skip a change of the list.
             if index == self._context.discovery.service_index(name):
                 returned = max(returned, self._policy_index(name))
         headers = {INDEX_HEADER: str(returned), **self._defaults}
@@ -303,8 +303,9 @@ class ServicesApi(Endpoints):
 def etag(cluster_id: str, index: int, wanted: InstanceFilter) -> str:
     """Return the ETag of one state of one list.
 
-    It contains the cluster, because a new cluster begins with index 1 again, and the
-    filter, because clients and caches may store several responses for a path.
+    The ETag contains the cluster's id, because a new cluster begins with index 1 again.
+    It also contains the filter, because clients and caches may store several responses
+    for a path.
     """
     opaque = f"{cluster_id[:8]}-{index}"
     if wanted is not HEALTHY:

@@ -7,9 +7,10 @@ requests.
 A replica knows what it has sent, but not whether the client stored the file: the
 client's disk may be full. `registry snapshot save` therefore verifies the file, and
 then confirms it with `POST /snapshot/saved`. Other programs, such as curl, do not
-confirm. Their download counts as an unconfirmed backup once they have read the whole
-file, and has a metric of its own. The times of both kinds of backup are also stored in
-the catalog, so that `registry doctor` still sees them after a replica is lost.
+confirm. Once such a program has read the whole file, the download counts as an
+unconfirmed backup. Unconfirmed backups have a metric of their own. The times of both
+kinds of backup are also stored in the catalog, so that `registry doctor` still sees
+them after a replica is lost.
 
 A snapshot includes the key-value store only for a client with the permission `backup`
 or `admin`, or if the registry uses no tokens. It includes the cluster's tokens only for
@@ -54,8 +55,8 @@ from registry.state.catalog.snapshots.snapshot import without_tokens
 from registry.state.keys.snapshot import without_keys
 from registry.wire.cluster import SnapshotSaved
 
-# The most concurrent downloads. Each keeps its state of the catalog in memory until the
-# client has read it.
+# The most concurrent downloads. Each download keeps a version of the catalog in memory
+# until the client has read the snapshot.
 MAX_AT_ONCE = 2
 # The timeout for encoding one piece of the file and sending it to the client.
 PIECE_WITHIN_S = 30.0
@@ -89,8 +90,8 @@ class _Moment:
     def seen(self, clock: Clock) -> float:
         """Return the wall time of this moment.
 
-        If the wall clock has been adjusted since, the old and the new clock give two
-        different times. Return the earlier of the two.
+        If the wall clock was adjusted after this moment, the recorded time differs from
+        the time that follows from the moment's age. Return the earlier of the two.
         """
         by_age_s = clock.wall_ms() / 1000 - (clock.now_s() - self.at_s)
         is_set = abs(by_age_s - self.wall_s) > CLOCK_SET_S
@@ -176,7 +177,7 @@ class SnapshotApi(Endpoints):
                 async with asyncio.timeout(WHOLE_WITHIN_S):
                     await _send(request, response, pieces)
                 # If the client has closed its side of the connection, it may not have
-                # read the file.
+                # read the snapshot.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 is_backup = not left_out and not self._is_refused_by(request)
                 if is_read and not will_confirm and is_backup:

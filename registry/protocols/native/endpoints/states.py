@@ -1,4 +1,4 @@
-"""The states of services, and how many instances an operator expects of them."""
+"""The states of services, and the number of instances expected for each service."""
 
 from functools import partial
 

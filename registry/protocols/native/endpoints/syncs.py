@@ -115,7 +115,8 @@ class SyncsApi(Endpoints):
     async def report(self, request: web.Request) -> web.Response:
         """Handle a sync's heartbeat.
 
-        If another process holds the sync, the sender is a standby and gets term 0.
+        If another process is running this sync, the sender is a standby and gets term
+        0.
         """
         _permit(request)
         body = await self._context.read_explained_body(request)
@@ -317,8 +318,8 @@ class SyncsApi(Endpoints):
                 permissions.permit(copy.name)
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
-                # A link's copies have names of their own, so they cannot clash with
-                # ours.
+                # A link's copies have names such as `shop@west`, so they cannot clash
+                # with our own services.
                 if is_remote(name):
                     await context.registrar.register_copy(
                         copy, fence, deadline_s=deadline_s, user=permissions.user
@@ -432,14 +433,15 @@ class SyncsApi(Endpoints):
 def _waiting(
     request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
 ) -> CopyRemark:
-    """Return the response item for a copy of an instance that has registered itself.
+    """Return the response item for a copy whose instance has registered itself.
 
     Such a copy is stored, but stays unlisted while the instance's own registration
     exists. Current clients learn that from the field ``waiting``. Clients of release
     0.3.0 understand only the error code `self_registered`. However, every released
     `registry sync` treats any code as a refusal and removes its stored copy, which then
-    could not be listed again later. We therefore send the code only to old clients, and
-    to an old `registry sync` only if it has no stored copy to remove.
+    could not be listed again later. We therefore send the code only to old clients. If
+    the old client is `registry sync`, it gets the code only if it has no stored copy to
+    remove.
     """
     remark = CopyRemark(item.service_id, waiting=True)
     # This client sent `machine`, so it also understands `waiting`. Release 0.4.0 added

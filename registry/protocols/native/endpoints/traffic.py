@@ -117,8 +117,8 @@ def _hide_remote_share(traffic: ServiceTraffic) -> None:
     """Report a share of 0 for a version that only gets calls through a failover.
 
     Otherwise `registry canary --steps` of release 0.4.0 would mistake the failover for
-    a promotion. That command reports success if its version is not a canary, has a
-    share of the calls, and is the only version with instances.
+    a promotion. That command reports success if the version being released is not a
+    canary, has a share of the calls, and is the only version with instances.
 
     The share is hidden only in consistent reads by the `registry` command. The command
     uses those reads only for decisions, so the tables that it prints are unaffected.

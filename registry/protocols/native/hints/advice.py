@@ -24,7 +24,7 @@ MAX_EMPTY_BYTES = 2
 _LIST, _CONSOLE = "GET /services", "GET /"
 _DATACENTER = ("datacenter", "dc")
 
-# In policies, the names of call attributes that come from headers have this prefix.
+# In a policy, this prefix marks a call attribute that is taken from a header.
 _HEADER = "header."
 
 
@@ -49,7 +49,7 @@ async def advise(
 
 
 def needs_hints(request: PlainRequest) -> bool:
-    """True if a request needs a correction or a warning, so must skip the fast path."""
+    """True if a request must skip the fast path to get a correction or a warning."""
     if request.match_info.get("service_name") in NO_VALUES:
         return True
     warn_of_options(request, f"{request.method} {request.template}")
@@ -78,7 +78,7 @@ def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
 
 
 def _operation(request: web.Request) -> str:
-    """Return the matched route as ``Endpoint`` writes it, such as ``GET /services``."""
+    """Return the matched route in ``Endpoint``'s format, e.g. ``GET /services``."""
     resource = request.match_info.route.resource
     method = "GET" if request.method == "HEAD" else request.method
     return "" if resource is None else f"{method} {resource.canonical}"

@@ -10,7 +10,7 @@ from registry.wire.fields import other_words
 
 
 class Options:
-    """The query options that one route accepts, or that any route accepts."""
+    """The query options of one API path, or of all paths together."""
 
     def __init__(self, taken: Iterable[object], body: object = None) -> None:
         """Index the options in ``taken``, and ignore its other items, such as headers.
@@ -42,7 +42,7 @@ class Options:
         """Return the known option of which ``option`` is another spelling, or None.
 
         Libraries write lists as ``tag[]=a`` or ``tag[0]=a``, and objects as
-        ``metadata[env]=a``. A link that was copied from HTML has ``&amp;`` for ``&``.
+        ``metadata[env]=a``. A URL that was copied from HTML has ``&amp;`` for ``&``.
         """
         name = option.removeprefix("amp;")
         base, bracket, rest = name.partition("[")

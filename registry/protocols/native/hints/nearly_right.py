@@ -19,8 +19,8 @@ from registry.http.warnings import warn
 from registry.protocols.native.hints.known_options import ALL
 from registry.protocols.native.hints.wrong_paths import WITHOUT_CONTENDER
 
-# The trailing slash of this path is not corrected. The page's links are relative, so
-# they would break at this address.
+# The trailing slash of this path is not corrected. The docs page has relative
+# hyperlinks, which would break if the page were served under `/docs/`.
 _PAGE = "/docs/"
 # These paths cause a warning: the client may have meant to append a name, as in a
 # script with an empty variable.
@@ -32,7 +32,7 @@ class _Respelled(NamedTuple):
     """An option whose name the client spelled differently from its correct name."""
 
     sent: str
-    # The values that were also sent under the option's correct name.
+    # The values that the client also sent under the option's correct name.
     known: Sequence[str]
 
 

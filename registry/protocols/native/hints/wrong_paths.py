@@ -1,4 +1,4 @@
-"""Errors for unknown paths and methods, which suggest the correct request."""
+"""Errors for unknown paths and methods. The errors suggest the correct request."""
 
 import re
 from typing import NamedTuple

@@ -10,9 +10,9 @@ from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.support.wording.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
-# The age of the data copied from another datacenter. It is separate from the replica's
-# age header, which makes clients switch replicas. Switching would not help here,
-# because all replicas have the same copies.
+# The age of the data copied from another datacenter. This header is separate from the
+# one with the replica's age, because that header makes clients switch replicas.
+# Switching would not help here, since all replicas have the same copies.
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
 LINK_HEADERS = (DATACENTER_HEADER, LINK_AGE_HEADER)
 MAX_NAMED = 5
@@ -30,7 +30,7 @@ def link_headers(context: Context, name: str) -> dict[str, str]:
 
 
 def oldest_link(context: Context, datacenters: Iterable[str]) -> dict[str, str]:
-    """Return a header with the age of the most outdated of these datacenters' links.
+    """Return a header with the highest age among the links to these datacenters.
 
     Return no header if all links are current.
     """
@@ -46,7 +46,7 @@ def asked_for(
     names: Iterable[str] | None = None,
     datacenters: frozenset[str] = frozenset(),
 ) -> list[str]:
-    """Return the linked datacenters that a read names.
+    """Return the linked datacenters that are named in a read request.
 
     Warn about each named datacenter that has no link.
     """

@@ -60,8 +60,8 @@ def explained[E: Explained](
         **instance_fields(instance) | more,
         **cause_fields(instance.cause, instance.status),
         service_name=r.name,
-        # The time is 0 if an older release, which did not record it, wrote the
-        # instance.
+        # `since_ms` is 0 if the instance was written by an older release, which did not
+        # record that time.
         since=time_of(instance.since_ms) if instance.since_ms else UNSET,
         registrations=instance.registrations,
         client_id=why.client_id(r.service_id) or UNSET,

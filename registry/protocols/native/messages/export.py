@@ -87,8 +87,9 @@ class AddressRenderer:
         catalog, name = self._catalog, key[0]
         if (policy := catalog.policies.in_force(name)) is not self._policy:
             self._policy, self._split = policy, ordinary_split(policy.routes)
-        # Compute `is_panic` without regard to our own failover. Otherwise two
-        # datacenters could keep triggering each other's failover.
+        # Compute `is_panic` (all instances are ejected) without regard to our own
+        # failover. Otherwise two datacenters could keep triggering each other's
+        # failover.
         is_panic = catalog.is_all_ejected(name)
         instances = catalog.instances_at(key)
         found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
@@ -100,8 +101,8 @@ def _instance(
 ) -> ExportedInstance | None:
     """Convert an instance for the export. Return None if it is not exported.
 
-    Instances and tags that are blocked, because another service had the name first, are
-    left out. In the other datacenter, nothing would block their copies.
+    An instance or a tag is left out if it is blocked, meaning that another service had
+    the name first. In the other datacenter, nothing would block their copies.
     """
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}
@@ -136,10 +137,10 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
 
 
 def leader_fields(copy: Registration) -> dict[str, object] | UnsetType:
-    """Return the fields that a link needs to write a copy again.
+    """Return the fields that a link needs in order to rewrite a copy.
 
-    The link uses them to remove the copy's tag ``leader``. Return UNSET for a copy
-    without that tag, or one that is not from another datacenter.
+    The link uses them to remove the copy's tag ``leader``. Return UNSET if the copy
+    lacks that tag, or is not from another datacenter.
     """
     if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
         return UNSET

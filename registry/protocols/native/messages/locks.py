@@ -51,7 +51,8 @@ SEARCH = Option(
 FENCE = Option(
     "fence", whole(1, 2**63 - 1), "The fence of the grant to break", is_required=True
 )
-# This is a query option, because replicas of 0.4.0 refuse unknown fields in the body.
+# `address` is a query option, because replicas of 0.4.0 refuse unknown fields in the
+# body.
 ADDRESS = Option(
     "address",
     text(2 * limits.MAX_HOST_LENGTH),
@@ -90,10 +91,10 @@ class LockRequest(NamedTuple):
 
 
 def fence_to_break(query: Query) -> int:
-    """Return the option ``fence``, which names the grant of the lock to break.
+    """Return the option ``fence``: the fencing token of the lock's current holder.
 
-    The option is required. Otherwise a client that wants to release the lock, but
-    leaves its id out of the path, would break the lock.
+    Breaking a lock requires this option. Otherwise a client that wants to release the
+    lock, but leaves its id out of the path, would break the lock.
     """
     if (fence := FENCE.read(query)) is None:
         rule = "name the grant to break. To release a lock, add your id to the path"
@@ -133,8 +134,8 @@ def _misplaced(query: Query) -> str:
 def wanted(name: str, query: Query, body: bytes) -> LockRequest:
     """Parse a request for the lock with this name. Its body is optional.
 
-    No field is ignored: a holder that is wrong about its TTL would keep working after
-    it has lost the lock.
+    No field is silently ignored. Otherwise a holder could assume the wrong TTL, and
+    keep working after it has lost the lock.
     """
     sent = optional_object(body)
     if "wait" in query or "wait" in sent:

@@ -58,7 +58,8 @@ from registry.wire.outages import MAX_OUTAGES
 from registry.wire.states import MAX_STATES
 from registry.wire.traffic import MAX_INSTANCES
 
-# The most entries on one page. It is also the default for services and breakers.
+# The most entries on one page of a list. It is also the default page size for the lists
+# of services and of breakers.
 MAX_PAGE = 1_000
 # The default limits of ``GET /refusals`` and ``GET /history``.
 SHOWN_REFUSALS = 100
@@ -244,7 +245,7 @@ PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH + 64), _NEXT), LIMIT)
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A page of the list of services: the first ``limit`` names behind ``after``."""
+    """One page of the list of services: the first ``limit`` names after ``after``."""
 
     after: str = ""
     limit: int = MAX_PAGE
@@ -362,7 +363,7 @@ DATACENTERS = Option(
     if_empty=IGNORED,
     other_words=("dc",),
 )
-# The options of every list of all services.
+# The options shared by the endpoints that can list all services.
 OF_ALL = (DATACENTERS, PERMITTED)
 
 
@@ -411,7 +412,7 @@ DEFERS = Header(
     "`1` adds the events `report`: a service fails, so its `defer_ms` is over",
 )
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
-# What JavaScript sends for a variable that holds no id yet.
+# The texts that JavaScript sends if its variable for the event id is still unset.
 _NO_ID = ("null", "undefined")
 
 

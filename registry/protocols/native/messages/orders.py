@@ -1,8 +1,8 @@
 """Parses the bodies of operators' requests, such as drains and canary steps.
 
-It also parses breaker actions, expectations and the undo of a policy. The time limit is
-called ``seconds`` for a drain, and ``limit_seconds`` for a breaker. Both requests also
-accept the other name.
+This module also parses breaker actions, expectations and the undo of a policy. The time
+limit is called ``seconds`` for a drain, and ``limit_seconds`` for a breaker. Both
+requests also accept the other name.
 """
 
 from registry.discovery.registration.drains import DrainRequest
@@ -36,8 +36,8 @@ MAX_DRAIN_SECONDS = 2_592_000.0
 # The longest time limit for forcing a breaker open or closed: seven days.
 MAX_BREAKER_SECONDS = 604_800.0
 
-# Wrong names that people try for the time limit. They get a hint, because without a
-# limit, a drain or a forced breaker lasts forever.
+# Wrong field names that people try for the time limit. A request with such a field gets
+# a hint, because without a limit, a drain or a forced breaker lasts forever.
 _TIME_LIMITS = (
     "duration",
     "expires_in",

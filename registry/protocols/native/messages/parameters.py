@@ -71,8 +71,9 @@ class Option[Value](Field[Value]):
     # The option's key in the result of ``values``, and its name in a JSON body.
     # Defaults to ``name``.
     key: str = ""
-    # If set, an empty value causes a warning with this text, which says what effect the
-    # value has. Empty values often come from unset shell variables.
+    # If set, an empty value of the option causes a warning. This text goes into the
+    # warning, and says what effect the empty value has. Empty values often come from
+    # unset shell variables.
     if_empty: str = ""
     # If true, the option may be repeated although its schema allows only one value. The
     # validator then gets the list of all values.
@@ -143,7 +144,7 @@ def _node_id(part: str, field: str, _: object) -> str:
 
 
 def _lock(part: str, field: str, _: object) -> str:
-    """Validate a lock's name. A misspelled election must not become a plain lock."""
+    """Validate a lock's name. A misspelled election name must not make a plain lock."""
     if part.lower().startswith(ELECTION_PREFIX) and not elected_service(part):
         rule = f"is no election: write {ELECTION_PREFIX}SERVICE, with a lower-case"
         raise invalid(field, f"{rule} {ELECTION_PREFIX} and the name of the service")
@@ -218,7 +219,8 @@ ACTION = InPath("action", one_of(BreakerAction), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
 )
-# These two are only for the documentation. Their handlers do not validate the values.
+# These two path parameters are declared only for the documentation. Their handlers do
+# not validate the values.
 _INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host:port`")
 _FILE = InPath("file", text(63, 1), "A file that the page names")
 PATH = {

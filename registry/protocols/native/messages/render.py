@@ -87,7 +87,7 @@ def without_secrets(check: dict[str, object]) -> dict[str, Any]:
 
 
 def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, Any]:
-    """Return a check's result, without its possibly secret URL, headers and body."""
+    """Return a check's result. Omit its URL, headers and body: they may be secret."""
     return {
         "id": check.id,
         "name": check.name,
@@ -112,12 +112,13 @@ def cause_fields(cause: str, status: str = "") -> dict[str, Any]:
 
 
 def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object]:
-    """Return the fields of an instance with its cause and its drain."""
+    """Return an instance's fields, including its status's cause and its drain."""
     fields = instance_fields(instance)
     fields |= cause_fields(instance.cause, instance.status)
     if "breaker" in fields and instance.breaker is not None:
         fields["breaker_cause"] = instance.breaker.cause
-    # The time is 0 if an older version, which did not record it, wrote the instance.
+    # `since_ms` is 0 if the instance was written by an older release, which did not
+    # record that time.
     if instance.since_ms:
         fields["since"] = time_of(instance.since_ms)
     if drain is not None:

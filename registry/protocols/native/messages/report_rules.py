@@ -56,7 +56,7 @@ MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS, MAX_DEFERRED_MS = 3_600_000, 60_000
 MAX_SAMPLE = 100
 # The most items in `first_tries`: one for each group of routing keys, and one for the
-# calls without a key.
+# calls without a routing key.
 MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
@@ -303,7 +303,8 @@ _decode_success_reports = msgspec.json.Decoder(_SuccessReports).decode
 def successes(body: bytes, content_type: str) -> list[Report]:
     """Decode our library's usual report, which has only successes, on a fast path.
 
-    The result equals that of ``parsed``. It is empty if the body has any other form.
+    For such a body, the result equals that of ``parsed``. For any other body, the
+    result is empty.
     """
     if content_type == NDJSON:
         return []

@@ -51,7 +51,7 @@ Key = tuple[str, bool]
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """The bytes of one response, with the index and the second that it is valid for."""
+    """The bytes of one response, valid for one index and one second."""
 
     index: int
     at_s: int
@@ -62,7 +62,7 @@ class Body:
     short: ShortList | None = None
 
     def body_at(self, at_s: int) -> bytes | None:
-        """Return the bytes, or None unless they are one piece and valid at ``at_s``."""
+        """Return the bytes if they are one piece and valid at ``at_s``, else None."""
         return self.pieces[0] if at_s == self.at_s and len(self.pieces) == 1 else None
 
 
@@ -137,7 +137,7 @@ class ServiceBodies:
         return text
 
     async def build(self, name: str, wanted: InstanceFilter) -> Body:
-        """Return a body that shows at least everything applied before this call.
+        """Return a body that includes every change applied before this call.
 
         Call this if ``at_once`` returns None.
         """

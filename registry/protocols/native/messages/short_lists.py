@@ -32,7 +32,7 @@ from registry.wire.times import time_of
 MAX_INSTANCES = 250
 
 # It is safe to search an instance's JSON for these bytes. Only the id and the host come
-# earlier, and JSON escapes any quote in those.
+# before this field, and JSON escapes any quote in their values.
 _HEARTBEAT = b'"last_heartbeat":"'
 
 
@@ -40,8 +40,8 @@ class ShortList:
     """The cached list of one service with one filter. Each read brings it up to date.
 
     Invariant: ``_text`` is the JSON of ``_instances``. Those are the instances that
-    match the filter in the service's view with the number ``_view_number`` and the
-    index ``_index``.
+    match the filter. They come from one view of the service, which has the number
+    ``_view_number`` and the index ``_index``.
     """
 
     __slots__ = (
@@ -86,7 +86,7 @@ class ShortList:
         return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
 
     def _show(self) -> bool:
-        """Update the text from the catalog.
+        """Update the cached JSON text from the catalog.
 
         If the service is gone or too large, leave the text unchanged and return False.
         """
@@ -102,7 +102,10 @@ class ShortList:
         return True
 
     def _patch(self, instances: tuple[Instance, ...]) -> bool:
-        """Overwrite the heartbeat times. Return False if anything else changed."""
+        """Overwrite the heartbeat times in the cached JSON.
+
+        Return False if anything other than these times has changed.
+        """
         text, start = bytearray(self._text), 0
         for former, new, end in zip(
             self._instances, instances, self._ends, strict=True

@@ -238,7 +238,7 @@ def changes(
     """Parse a request that writes copies.
 
     Return the sync's fencing token, the copies to write, the ids to remove, and the
-    cause if the removed programs crashed.
+    cause of the crash, if the instances to remove have crashed.
     """
     found = _values(body, _CHANGES, warn)
     fence = (found["term"], found["step"])

@@ -92,7 +92,7 @@ IMPORT = (
 def read(
     body: bytes, table: Table, query: Query, options: Sequence[Option[Any]]
 ) -> dict[str, Any]:
-    """Return the values of a write, with durations in milliseconds."""
+    """Parse the body and options of a write. Durations become milliseconds."""
     try:
         _refuse_unknown(query, options, "query")
         given = values(options, query)

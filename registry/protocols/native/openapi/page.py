@@ -38,7 +38,7 @@ _SIZES = (
     (" of them", "minItems", "maxItems"),
     (" of them", "minProperties", "maxProperties"),
 )
-# Bounds from this value on are not shown. They only reflect the limits of integer
+# Bounds of this size or larger are not shown. They only reflect the limits of integer
 # types.
 _ENDLESS = 2**62
 
@@ -115,8 +115,8 @@ def _operation(method: str, path: str, operation: Schema) -> Iterator[str]:
 def _folded(anchor: str, title: str, about: str | None) -> Iterator[str]:
     why = f'<span class="why">{_words(about or "")}</span>'
     yield f"<details><summary>{title}{why}</summary>"
-    # A browser expands the <details> that contains a link's target, but not a <details>
-    # that is the target itself.
+    # A browser expands the <details> that contains a hyperlink's target, but not a
+    # <details> that is the target itself.
     yield f'<div class="findings" id="{html.escape(anchor)}">'
 
 

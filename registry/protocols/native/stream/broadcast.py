@@ -49,7 +49,7 @@ _log = structlog.stdlib.get_logger()
 class Broadcast:
     """Sends changes to the streams that are up to date.
 
-    Its task runs only while there is such a stream.
+    The sending task runs only while at least one stream is up to date.
 
     Invariant: each stream already has all the events that it wants up to the index
     ``at``, or will get them from the broadcast in progress.
@@ -73,8 +73,7 @@ class Broadcast:
         self._policies = policies
         self._links = LinkAgeSender(context)
         self._members = MemberList(context)
-        # The version tag of the last list of cluster members that was sent to the
-        # streams.
+        # The version tag of the member list that was last sent to the streams.
         self._members_tag = ""
         # The streams in the broadcast. Each has a future that completes when the stream
         # is removed from the broadcast.
@@ -92,9 +91,10 @@ class Broadcast:
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
-        """Add a stream that has all events up to the index ``at`` to the broadcast.
+        """Add a stream to the broadcast. It must have all events up to ``at``.
 
-        Return when the stream has fallen behind, and must catch up on its own.
+        Return when the stream has fallen behind. The stream must then catch up on its
+        own.
         """
         if not self._present:
             self.at = stream.at

@@ -4,8 +4,8 @@
       ^                                                                    |
       +--------------------------------------------------------------------+
 
-Events are sent in blocks. A block holds the events that bring a client up to one index,
-which is the block's event id.
+Events are sent in blocks. A block holds the events that bring a client up to one log
+index. That index is the block's event id.
 
 Nothing is queued for a stream whose connection is full. Once the connection has
 drained, the stream gets the current state of everything that has changed meanwhile. A
@@ -53,7 +53,7 @@ from registry.replication.context import ReplicaContext
 START = "start"
 TOO_OLD = "too_old"
 OTHER_HISTORY = "other_history"
-# A stream is ended if its client takes longer than this to drain a full connection.
+# A stream is ended if its send buffer stays full for longer than this.
 SLOW_S = 10.0
 # A stream that has missed at most this many changes always gets just those changes,
 # never the whole list again.
@@ -238,8 +238,8 @@ class Feed:
                 for piece in await self._source.whole(name):
                     yield piece
             # Send the policies last. A policy event lists the addresses of lost
-            # instances (`vacated`). If it comes last, it also includes the instances
-            # that were lost while the block was being sent.
+            # instances (`vacated`). By coming last, the event also includes the
+            # instances that were lost while the block was being sent.
             async for event in self._policies.events(policies, skips_defaults=True):
                 yield event
 
@@ -249,8 +249,8 @@ class Feed:
         self, stream: Stream, pieces: AsyncIterator[bytes], to: int
     ) -> None:
         """Send a block no faster than the client reads it."""
-        # Always hold back the latest piece. It may be the block's last piece, to which
-        # the event id must be appended.
+        # Do not send a piece until the next one has arrived. The piece may turn out to
+        # end the block, and the event id must then be appended to it.
         waiting: list[bytes] = []
         size = 0
         async for piece in pieces:

@@ -30,7 +30,7 @@ class Wire(Protocol):
         """True if nothing more should be sent now."""
 
     def write(self, block: Block) -> None:
-        """Send a block as soon as possible; never blocks, never raises."""
+        """Send a block of events as soon as possible. Never waits or raises."""
 
     async def drained(self) -> None:
         """Wait until the connection is no longer full, which may never happen."""
@@ -86,8 +86,8 @@ class Stream:
         self.knows_silence = False
         # The datacenters whose links were reported to the client as stale.
         self.late_links: frozenset[str] = frozenset()
-        # The version tag of the list of cluster members that the client has. Empty if
-        # the client wants no updates of that list.
+        # The version tag of the client's list of cluster members. Empty if the client
+        # wants no updates of that list.
         self.members_tag = ""
         # Whether the client may delay reporting its successful calls.
         self.defers = False
@@ -98,8 +98,7 @@ class Stream:
     def wants(self, name: str) -> bool:
         """True if this stream gets a service's events.
 
-        This applies only to a stream that watches all services, and so has no
-        ``names``.
+        Call this only for a stream that watches all services, and so has no ``names``.
         """
         part = self.part
         return is_among(name, self.datacenters) and (not part or part.has(name))

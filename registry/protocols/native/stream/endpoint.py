@@ -1,11 +1,11 @@
-"""`GET /events`: a stream of changes, for clients that keep a copy of the catalog.
+"""`GET /events`: a stream of changes, for clients that mirror the catalog locally.
 
 Every replica serves the stream. A client that reconnects, to any replica, sends the
 last event id that it has seen. It then gets either the changes since that id, or a
 ``reset`` event followed by the whole list.
 
-`GET /services/{name}/routing` has the data of one service's events as a single
-response.
+`GET /services/{name}/routing` returns, in a single response, the data that the stream
+would send about one service.
 """
 
 import asyncio
@@ -51,13 +51,13 @@ SPREAD = 0.2
 # How long a client should wait before it reconnects. Each client gets a random value
 # from this range.
 RETRY_MS = (500, 2_500)
-# The size of a stream's two send buffers, in asyncio and in the kernel. The kernel's
-# buffer would otherwise grow to megabytes. That memory counts towards a container's
-# limit, but ``Watchers.may_send`` cannot see it.
+# The size of each of a stream's two send buffers: asyncio's and the kernel's. Without
+# this limit, the kernel's buffer would grow to megabytes. That memory counts towards a
+# container's limit, but ``Watchers.may_send`` cannot see it.
 BUFFER_BYTES = 64 * 1024
 # A connection counts as full when this many pieces are waiting for room in its send
 # buffers. With a lower limit, a burst would drop even fast readers from the broadcast,
-# and each would have to catch up individually.
+# and each reader would have to catch up individually.
 MAX_WAITING = 32
 
 
@@ -68,15 +68,16 @@ class HttpWire:
         self._request = request
         self._watchers = watchers
         self._gate = gate
-        # The tokens against which the stream was last authorized. None if the registry
-        # has no tokens, or before the first check.
+        # The registry's set of tokens when the stream was last authorized. None if the
+        # registry has no tokens, or before the first authorization.
         self._judged_by: Tokens | None = None
         self._is_refused = False
         self._protocol = request.protocol
         self._is_chunked = request.version >= HttpVersion11
         self._room = asyncio.Event()
-        # The pieces that wait while the send buffer is full. They stay here because all
-        # streams share these objects, whereas each send buffer would hold its own copy.
+        # The pieces that wait while the send buffer is full. Keeping them in this list
+        # saves memory: all streams share these objects, whereas each send buffer would
+        # hold its own copy.
         self._waiting: list[Block] = []
         self.stream: Stream | None = None
         if (transport := request.transport) and not transport.is_closing():
@@ -202,7 +203,8 @@ class EventsApi(Endpoints):
         judge_again(request)
         part = None if names else part_of(request)
         if not names and options.PERMITTED.read(request.query):
-            # Always start over: the client's permissions may have changed.
+            # Always send the whole list again, because the client's permissions may
+            # have changed.
             reset = reset or START
         wire = HttpWire(request, self._context.gate, self._context.watchers)
         follows = options.follows_policies(request.headers)
@@ -248,8 +250,8 @@ class EventsApi(Endpoints):
     async def routing(self, request: web.Request) -> web.Response:
         """Return a service's policy and instances.
 
-        No lookup is recorded here, because the client has read the service's list
-        before, which recorded one.
+        No lookup is recorded here, because one was already recorded when the client
+        read the service's list.
         """
         context, name = self._context, parameters.ANY_NAME.read(request)
         wanted, deadline_s = options.consistency(request.rel_url), context.deadline_s()

@@ -2,7 +2,7 @@
 
 Changed instances are rendered in their current state, all as of the same moment. The
 events for a whole service are cached until the service changes, because after a replica
-restarts, all its clients need the same events.
+restarts, all of the replica's clients need the same events.
 """
 
 import asyncio
@@ -62,8 +62,8 @@ class EventSource:
         """``sees`` returns whether a service's name may be shown to every client."""
         self._sees = sees
         self._discovery = discovery
-        # Maps (service, whether the format is plain JSON instead of events) to the
-        # service's index and its rendered chunks.
+        # Maps (service, is plain JSON) to the service's index and its rendered chunks.
+        # The flag is false if the chunks are formatted as events.
         self._kept: Cache[tuple[str, bool], tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
@@ -85,8 +85,9 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        # Put leaders last. Recognize them by their tag, because `is_elected` is false
-        # for a leader that a link has copied from another datacenter.
+        # Put the services' elected leaders last. Recognize them by their tag, because
+        # `is_elected` is false for a leader that a link has copied from another
+        # datacenter.
         instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
@@ -168,7 +169,7 @@ class EventSource:
         the ``representative``. A pick with a filter or a route may need another
         instance. Among instances with the same zone, subsets and tags, a pick takes
         only the best, so only the best is returned. If there are still too many
-        instances, prefer those that a pick without a tag may take.
+        instances, prefer those that can be picked without a tag filter.
         """
         if not crowd:
             return ()

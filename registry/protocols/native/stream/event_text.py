@@ -30,7 +30,7 @@ PIECE_BYTES = 32 * 1024
 
 
 class Block:
-    """Bytes that many streams share, both raw and framed as an HTTP/1.1 chunk."""
+    """Bytes that many streams share. They are stored raw and as an HTTP/1.1 chunk."""
 
     __slots__ = ("chunk", "events", "text")
 
@@ -131,7 +131,7 @@ def instance_event(
 
 
 def _without_heartbeat(fields: dict[str, object]) -> dict[str, object]:
-    # Heartbeats cause no event, so this field would be outdated.
+    # Heartbeats cause no event, so `last_heartbeat` would be outdated.
     del fields["last_heartbeat"]
     return fields
 

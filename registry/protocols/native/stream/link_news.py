@@ -1,4 +1,4 @@
-"""Tells streams how old the copies of another datacenter are, by ``link`` events."""
+"""Sends ``link`` events, which say how old another datacenter's copies are."""
 
 from collections.abc import Iterable
 
@@ -40,7 +40,7 @@ class LinkAgeSender:
         return stream.datacenters | {source_of(catalog, name) for name in names} - {""}
 
     def _ages(self, datacenters: Iterable[str]) -> dict[str, int]:
-        """Return the age in milliseconds of each of these links that is stale."""
+        """Map each of these datacenters whose link is stale to the link's age in ms."""
         catalog, now_ms = self._catalog, self._clock.wall_ms()
         ages = ((there, link_age_ms(catalog, there, now_ms)) for there in datacenters)
         return {there: age_ms for there, age_ms in ages if age_ms}

@@ -24,7 +24,8 @@ AGES_VALID_S = 0.25
 # Clients refuse events above 1 MiB.
 MAX_VACATED_BYTES = 256 * 1024
 
-# Returns when an instance became available; see ``SlowStart``.
+# A function that returns the time at which an instance became available; see
+# ``SlowStart``.
 SinceOf = Callable[[Key], float | None]
 # The policies in force at one moment, by service.
 PolicyMap = dict[str, Policy]
@@ -110,8 +111,9 @@ class PolicySource:
         """Return the vacated addresses at which a failover instance is registered.
 
         An address is vacated if the service's instance there was lost, and failovers
-        avoid such addresses. We send only the relevant ones, because a service whose
-        pods end by lease expiry leaves thousands of addresses a day.
+        avoid such addresses. We send only the addresses that have a failover instance,
+        because a service whose pods end by lease expiry vacates thousands of addresses
+        a day.
         """
         others = self._catalog.remote_failovers(name)
         every = self._catalog.vacated(name) if others else ()

@@ -191,7 +191,8 @@ class LogStream:
         address = at.socket_address.address, at.socket_address.port_value
         for key in catalog.instances.keys_of(service, *address):
             # Skip https instances. An entry without a label comes from an Envoy that
-            # calls them without TLS, which fails even if they are healthy.
+            # calls these instances without TLS. Such calls fail even if the instances
+            # are healthy.
             if (one := catalog.shown(key)) and not tls_host(one.registration):
                 return f"{service} {host_port(*address)}"
         # Do not warn about clusters that the user defined.

@@ -60,7 +60,8 @@ class Encoded:
     ) -> None:
         self.version = resource.version
         self.clusters = resource.clusters
-        # Routes also keep their JSON form, which ``transitions`` extends.
+        # A route configuration is also kept in its JSON form, because ``transitions``
+        # extends that form.
         self.routes = resource if kind is ResourceType.ROUTE else None
         self.pieces = pieces
         self._name = resource.name
@@ -138,8 +139,8 @@ def response_bytes(
 ) -> bytes:
     """Encode a response.
 
-    ``version`` is the catalog's index. It may change although no resource has, which is
-    harmless because clients compare the content.
+    ``version`` is the catalog's index. It may change even if no resource has changed.
+    That is harmless, because clients compare the resources' content.
     """
     common = {"type_url": kind.value, "nonce": response.nonce}
     resources = response.resources.values()

@@ -9,8 +9,8 @@ give up. They must not be able to get a healthy instance ejected. A failure that
    take.
 2. A failure is excused if its path has never worked, while other paths do.
 3. If routing keys choose the instance, each instance gets different calls, so comparing
-   it with the other instances is meaningless. In that case, an instance's failures
-   count only once it has stopped having successes.
+   the instances is meaningless. In that case, an instance's failures count only once it
+   has stopped having successes.
 4. If only one client has failures while another client succeeds, the failures are that
    client's fault.
 
@@ -27,25 +27,25 @@ from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
 from registry.wire.traffic import InstanceTraffic
 
-# Once a service has MAX_PATHS known paths, all further paths count as a single path.
-# That happens if the ids in its paths have no digits, because we do not recognize those
-# as ids.
+# Once a service has MAX_PATHS known URL paths, all further paths count as a single
+# path. That happens if its paths contain ids without digits, because we do not
+# recognize such ids.
 MAX_PATHS, _OTHER_PATHS = 64, 0
 MAX_INSTANCES = 10_000
-# At most this many successful calls per second are used to learn which paths work and
-# how long they take, because that is costly.
+# Only this many successful calls per second are used to learn which URL paths work and
+# how long their calls take. The limit exists because this learning is costly.
 LEARNED_PER_S = 32
 # If a service has had no success at all, a call must wait this long to count as hung.
 UNKNOWN_S = 2.5
 # For this long after a successful call, slow calls are excused, and so are failures on
 # URL paths that have never worked.
 WORKS_FOR_S = 60.0
-# After an instance's success, its failures with client-chosen routing keys are excused
-# for a while. That time is GAPS times the interval between the instance's last two
-# successes, but at least MIN_WORKS_FOR_S.
+# After a call to an instance has succeeded, the instance's failures are excused for a
+# while if the client chose their routing keys. That time is GAPS times the interval
+# between the instance's last two successes, but at least MIN_WORKS_FOR_S.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
-# The approximate memory of one path, and of one instance.
+# The approximate memory needed to track one URL path, and one instance.
 PATH_BYTES, INSTANCE_BYTES = 2_200, 1_000
 
 
@@ -58,8 +58,8 @@ class _Clients(Struct, gc=False):
     failed_by: int = 0
     passed_by: int = 0
     # A client's success counts as evidence that calls work, for a limited time. That
-    # time ends at ``until_s`` for the last successful client, and at ``former_until_s``
-    # for the successful client before that one.
+    # time ends at ``until_s`` for the most recent successful client, and at
+    # ``former_until_s`` for the second most recent.
     until_s: float = -inf
     former_until_s: float = -inf
 
@@ -104,7 +104,7 @@ class Blame:
         return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
 
     def needs_traffic(self, now_s: float) -> bool:
-        """True if the caller should call ``learn`` now.
+        """True if it is time to call ``learn``.
 
         That is needed periodically while no working path is known, as after a restart.
         """
@@ -176,7 +176,7 @@ class Blame:
         call.is_clients_fault = self._clients.fails_alone(call.client, now_s) or is_bad
 
     def _is_bad_path(self, call: LoggedCall, now_s: float) -> bool:
-        """True if a failed call's path has never worked, although the service does."""
+        """True if a failed call's URL path has never worked, but other paths do."""
         if not self._paths or self._path_of(call) in self._paths:
             return False
         return call.outcome == "timeout" or now_s - self._passed_s < WORKS_FOR_S

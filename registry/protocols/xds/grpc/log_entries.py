@@ -49,8 +49,8 @@ BUFFER_BYTES = 32_000
 _UPGRADED = 101
 _MAX_PATH_CHARS = 128
 _MAX_LABEL_CHARS = 1_024
-# Splits a label into service and instance. It is cached so that calls share the
-# resulting strings, which makes them faster to group and smaller to keep.
+# Splits a label into service and instance. The cache lets logged calls share the
+# resulting strings, so the calls are faster to group and take less memory.
 _parts = lru_cache(1_024)(str.partition)
 # The response flags that blame the instance. All other flags blame Envoy or its caller.
 _FAILURES = {
@@ -83,8 +83,8 @@ class LoggedCall(Struct, gc=False):
     path: str = ""
     # A hash of the end client's address, as the gateway saw it.
     client: int = 0
-    # `is_sticky`: the routing key also chose the version. `is_surplus`: the call
-    # exceeds its client's quota.
+    # `is_sticky` is true if the call's routing key also chose the service's version.
+    # `is_surplus` is true if the call exceeds its client's quota.
     is_sticky: bool = False
     is_surplus: bool = False
     # True if the response was incomplete when Envoy logged the call, although no error
@@ -93,8 +93,9 @@ class LoggedCall(Struct, gc=False):
     # How long the call waited for the whole response. It is 0 if a slow client may have
     # caused the wait.
     waited_s: float = 0.0
-    # Set only for failures. Circuit breakers ignore a failure with `is_excused`. Alerts
-    # do not blame the service for a failure with `is_clients_fault`.
+    # These two flags are set only for failures. Circuit breakers ignore a failure with
+    # `is_excused`. Alerts do not blame the service for a failure with
+    # `is_clients_fault`.
     is_excused: bool = False
     is_clients_fault: bool = False
 
@@ -162,8 +163,8 @@ def call_in(
         is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
         if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
-        # If a call was already counted as hung, the comparison of versions counts it
-        # again only if it fails in the end, as in our client library.
+        # If a call was already counted as hung, the comparison of versions counts the
+        # call a second time only if it finally fails. Our client library does the same.
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]

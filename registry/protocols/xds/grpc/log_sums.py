@@ -57,7 +57,7 @@ class LogSums:
         )
 
     async def add(self, envoy: Envoy, service: str, calls: list[LoggedCall]) -> None:
-        """Add calls to one service, in the order in which they ended."""
+        """Record one service's calls, in the order in which they ended."""
         context = self._context
         policy = context.catalog.policies.in_force(service)
         now_s = context.clock.now_s()
@@ -83,8 +83,8 @@ class LogSums:
             )
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
             if call.is_sticky and is_split and excuses:
-                # Treat the instance as chosen by the routing key: the key chose the
-                # version, and the version may have only one instance.
+                # Assume that the routing key chose the instance, because the routing
+                # key chose the version, and the version may have only one instance.
                 is_chosen = True
                 blame.apply_quota(call, now_s)
             if call.is_unfinished and blame.has_hung(call, now_s):
@@ -128,9 +128,9 @@ class LogSums:
         calls, in_a_row = self._kept.pop(key, []), []
         while calls and calls[-1].outcome != "success":
             in_a_row.append(calls.pop())
-        # An aggregate's sampled latencies represent all its calls. The latencies of
-        # calls beyond their client's quota are not sampled, so those calls get an
-        # aggregate of their own.
+        # An aggregate's sampled latencies stand for all its calls. If a call exceeds
+        # its client's quota, its latency is not sampled, so such calls get an aggregate
+        # of their own.
         surplus = [call for call in calls if call.is_surplus]
         others = [call for call in calls if not call.is_surplus]
         for some in filter(None, (surplus, others, in_a_row)):

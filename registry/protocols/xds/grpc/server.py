@@ -28,13 +28,15 @@ VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MAX_REQUEST_BYTES = 4 * 1024 * 1024
 STOP_WITHIN_S = 1.0
 # The limit on concurrent gRPC calls. It includes streams that we have ended, because
-# gRPC keeps those until their client has read the final status.
+# gRPC keeps such a stream until its client has read the final status.
 MAX_CALLS = 20_000
 OPTIONS = {
-    # Otherwise two replicas could share the port, and each would get half the clients.
+    # With SO_REUSEPORT, two replicas could share the port, and each would get half the
+    # clients.
     "grpc.so_reuseport": 0,
     "grpc.max_receive_message_length": MAX_REQUEST_BYTES,
-    # Otherwise gRPC buffers megabytes for each stream that sends faster than we read.
+    # With BDP probes, gRPC buffers megabytes for each stream that sends faster than we
+    # read.
     "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
     # Close idle connections, so that a refused client cannot keep its connection. gRPC

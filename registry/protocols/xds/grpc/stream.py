@@ -88,8 +88,8 @@ class Bounds:
     # The most resource names in one request, and the most of one type that a stream may
     # subscribe to. A wildcard counts as one name.
     names: int = 20_000
-    # The most names that all streams track together, including those covered by
-    # wildcards.
+    # The most resource names that all streams track together, including the names
+    # covered by wildcards.
     names_in_all: int = 2_000_000
     # The total size of the access log messages that may be processed at one time.
     log_bytes: int = 8 * 1024**2
@@ -98,8 +98,8 @@ class Bounds:
     # ACKs clusters only after it has finished warming them.
     answer_s: float = 60.0
     # How long we delay a response while waiting for a request that must come first,
-    # such as a reconnected client's request for endpoints. The client may never send
-    # it.
+    # such as a reconnected client's request for endpoints. The wait is limited because
+    # the client may never send that request.
     expected_request_s: float = 5.0
     # If this replica has not heard from a leader for this long, it sends its clients to
     # other replicas.
@@ -222,7 +222,7 @@ class Access:
 
     @property
     def user(self) -> str:
-        """The user that the stream counts towards in the shared limits."""
+        """The user to whom this stream is charged in the shared limits."""
         return self.token_name or self._caller.address
 
     def admit(self) -> bool:
@@ -243,7 +243,10 @@ class Access:
         return _permissions(former) != _permissions(self._grant)
 
     def count(self, now_s: float) -> None:
-        """Count the stream as one request of its token. Raises TooManyRequests."""
+        """Charge the stream to its token's rate limit. Raises TooManyRequests.
+
+        The stream counts as one request.
+        """
         grant = self._grant
         if grant is None or (limit := grant.rate_limit) is None:
             return
@@ -304,8 +307,8 @@ class Stream:
         self._only: frozenset[str] = frozenset()
         self._node_id = ""
         self._said: str | None = None
-        # By resource type: when the response that awaits an ACK was sent, and the
-        # version that was sent last.
+        # For each resource type, `_sent_s` has the time at which the unacknowledged
+        # response was sent, and `_versions` has the version that was sent last.
         self._sent_s: dict[ResourceType, float] = {}
         self._versions: dict[ResourceType, str] = {}
         # By resource type: maps a resource's name to its service, if the two differ.
@@ -313,11 +316,11 @@ class Stream:
             kind: {} for kind in ResourceType
         }
         self._names = 0
-        # The clusters for which the client may already have endpoints, from this stream
-        # or an earlier one.
+        # The clusters whose endpoints the client may already have, from this stream or
+        # an earlier one.
         self._kept: set[str] = set()
-        # Maps each route configuration that the client has from an earlier stream to
-        # the catalog index at which it was sent.
+        # For each route configuration that the client got on an earlier stream: the
+        # catalog index at which the configuration was sent.
         self._earlier_routes: dict[str, int] = {}
         # We renew Envoy's runtime layer (see ``ejection_lease``) only after the client
         # has sent a request for it. The ACK of the previous renewal counts as such a
@@ -523,7 +526,7 @@ class Stream:
         self._bound(max(map(len, lists)))
         # Ignore the client's versions of endpoints, and always resend the endpoints.
         # After a cluster has changed, Envoy needs the cluster's endpoints again even if
-        # they are the same. Its earlier stream may have ended right after such a
+        # they are unchanged. Envoy's earlier stream may have ended right after such a
         # change.
         subscription.change_names(
             add, drop, {} if kind is ResourceType.ENDPOINTS else versions
@@ -658,9 +661,9 @@ class Stream:
             elif kind is not ResourceType.ENDPOINTS:
                 subscription.learn(name, None)
             # None of the cluster's host names is resolved yet. If the client already
-            # has endpoints, send nothing, so that it keeps them. Otherwise send an
-            # empty list, because Envoy would wait 15 s for endpoints, and start no
-            # listener meanwhile.
+            # has endpoints, send nothing, so that the client keeps its endpoints. If it
+            # has none, send an empty list. Without a response, Envoy would wait 15 s
+            # for endpoints, and start no listener meanwhile.
             elif is_cluster_name(name) and name not in self._kept:
                 empty = await shared.encoder.encode(kind, without_endpoints(name))
                 subscription.learn(name, empty)
@@ -679,8 +682,8 @@ class Stream:
         waiting = len(self._transitions)
         step = self._transitions.step(present, wanted, shared.context.clock.now_s())
         if len(self._transitions) > waiting:
-            # A transition has begun, and the next lookup of resources may already
-            # finish it.
+            # A transition has begun. Wake the stream, because its next lookup of
+            # resources may already finish the transition.
             self._wake.set()
         return await shared.encoder.encode(kind, step)
 

@@ -125,8 +125,8 @@ class Streams(OpenStreams[Stream]):
 
     def __init__(self, shared: Shared) -> None:
         super().__init__(shared, shared.bounds.streams)
-        # The changed services that the streams have not been notified of. None means
-        # all.
+        # The services that have changed since the streams were last notified. None
+        # means all services.
         self._changes: set[str] | None = set()
         self._has_changes = asyncio.Event()
         shared.context.lookups.add_watches(self._lookups)
@@ -166,7 +166,7 @@ class Streams(OpenStreams[Stream]):
         self._has_changes.set()
 
     async def run(self) -> None:
-        """Notify the streams of changes, and check them, until cancelled."""
+        """Notify the streams of changes, and check the streams, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pass_changes_on())
             group.create_task(super().run())

@@ -6,8 +6,8 @@
     comparison   selector ("==" | "!=" | ["not"] "contains" | ["not"] "matches") value
                  | selector "is" ["not"] "empty" | value ["not"] "in" selector
 
-As in Consul, a comparison with a field of ``Checks`` holds if it holds for any check.
-If a map lacks the selected key, only negative comparisons hold.
+As in Consul, a comparison with a field of ``Checks`` is true if it is true for any
+check. If a map lacks the selected key, only negative comparisons are true.
 """
 
 import re
@@ -46,7 +46,7 @@ class Filter:
     """A parsed filter. Two filters with the same text are equal."""
 
     text: str
-    # The top-level fields of the document that the filter's selectors use.
+    # The document's top-level fields that are used by the filter's selectors.
     fields: frozenset[str] = field(compare=False)
     matches: Test = field(compare=False)
 

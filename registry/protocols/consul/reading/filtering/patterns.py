@@ -6,8 +6,8 @@ the pattern, with counted repetitions expanded. A match cannot be paused, so the
 expanded length is limited.
 
 A compiled pattern takes more memory the more it is used, and a replica keeps thousands
-of filters. To limit that memory, filters do not hold their compiled patterns. They look
-them up in a bounded cache on each use.
+of filters. To limit that memory, filters do not hold their compiled patterns. A filter
+looks its patterns up in a bounded cache on each use.
 """
 
 from collections.abc import Callable

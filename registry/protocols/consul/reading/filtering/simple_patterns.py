@@ -16,7 +16,8 @@ import sys
 from functools import cache
 
 _IGNORE_CASE = "(?i)"
-# An atom matches one character: it is a class, an escape, or that character.
+# An atom matches one character. It is a character class, an escape sequence, or a
+# literal character.
 _PART = re.compile(
     r"""(?P<atom>
         \[\^?(?:\\[^A-Za-z0-9]|\\[dswDSWnt]|(?!--|&&|\|\||~~)[^][\\])+\]
