@@ -2,8 +2,8 @@
 
 Programs copied that class from the predecessor's documentation. They can use ``from
 registry.client import ServiceRegistryClient`` instead: the methods and results are the
-same. In addition, this class has timeouts and tries several replicas, and a heartbeat
-for a lost registration registers it again under the same id.
+same. In addition, this class has timeouts and tries several replicas. If the registry
+has lost the registration, a heartbeat registers the service again under the same id.
 """
 
 import msgspec

@@ -12,8 +12,8 @@ when their ``with`` block ends.
 
 If the program has no SIGTERM handler, the signal is going to kill the process. Its
 locks are then released after the deregistrations, so that other processes can take them
-at once. A program with a handler keeps its locks, as it decides itself when its work
-ends.
+at once. A program with a handler keeps its locks, because only the program knows when
+its work ends.
 
 Signal handlers belong to the process, so this module has global state.
 """
@@ -30,7 +30,7 @@ from dataclasses import dataclass
 from types import FrameType
 
 Leave = Callable[[], Awaitable[None]]
-# A margin that is added to the time that registrations and locks get to end.
+# Registrations and locks get this much extra time to end.
 EXTRA_S = 1.0
 _LOOPS = ("asyncio", "uvloop")
 
@@ -54,7 +54,7 @@ class Departures:
     def __init__(self) -> None:
         self._waiting: dict[Leave, _Departure] = {}
         self._leaving: set[Leave] | None = None
-        # The locks that have yet to be released. They are also in ``_leaving``, but
+        # The locks that still have to be released. They are also in ``_leaving``, but
         # their release begins only after all registrations have ended.
         self._later: dict[Leave, _Departure] = {}
         self._until_s = 0.0
@@ -179,8 +179,8 @@ class Departures:
     def _begin_all(self, departures: dict[Leave, _Departure]) -> None:
         for leave, departure in departures.items():
             try:
-                # Use an empty context. The signal may have interrupted a request, whose
-                # trace the deregistration must not join.
+                # Use an empty context. The signal may have interrupted a request, and
+                # the deregistration must not become part of that request's trace.
                 departure.loop.call_soon_threadsafe(
                     self._begin, leave, context=Context()
                 )
@@ -224,8 +224,8 @@ class Departures:
         if callable(self._before):
             self._before(number, frame)
         elif self._before is signal.SIG_DFL:
-            # Reset the handler first. If another handler has called ours, the two would
-            # otherwise call each other forever.
+            # Reset the handler to the default first. Otherwise, if another handler has
+            # called our handler, the two would call each other forever.
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             _terminate()
             # The default action of SIGTERM does not end the process with pid 1, and

@@ -9,8 +9,8 @@ from registry.support.parsing.scalars import flag
 
 
 def is_on(setting: str) -> bool:
-    """Return the value of a variable that is true by default. Raises ValueError."""
-    # Env files leave quotes around a value.
+    """Read an on/off variable, which is on by default. Raises ValueError."""
+    # An env file may have left quotes around the value.
     text = os.environ.get(setting, "").strip().strip("\"'")
     value = flag(text) if text else True
     if value is None:

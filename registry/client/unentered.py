@@ -40,7 +40,10 @@ def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
 
 
 class Reminder:
-    """Logs ``text`` unless ``entered`` is called in time. One per ``with`` block."""
+    """Logs ``text`` unless ``entered`` is called in time.
+
+    Each ``with`` block has its own Reminder.
+    """
 
     def __init__(self, text: str, *, depth: int) -> None:
         """``depth`` is the number of stack frames from our caller to the user's code.
@@ -104,7 +107,8 @@ def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
     timer.daemon = True
     # Under uWSGI, a thread could make a newly forked worker hang.
     if not uwsgi.may_fork():
-        with suppress(RuntimeError):  # The process may start no more threads.
+        # The process may be unable to start another thread.
+        with suppress(RuntimeError):
             timer.start()
     return timer
 

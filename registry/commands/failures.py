@@ -120,7 +120,7 @@ class Unavailable(CommandFailed):
 
 
 def all_silent(reasons: Mapping[str, str]) -> Unavailable:
-    """Make the error for a request that failed at all members, from their reasons."""
+    """Make the error for a request that failed at all members for these reasons."""
     detail = silence_of(reasons.values()).value
     members: dict[str, list[str]] = {}
     for node_id, reason in reasons.items():

@@ -8,7 +8,7 @@ PACKAGES = Path(__file__).parents[2]
 
 
 def module_command(module: str) -> tuple[str, ...]:
-    """Return the command that runs a module of the same code as this process.
+    """Return the command that runs a module from this process's own installation.
 
     With `-m` alone Python would look for modules in the current folder first, and
     import a stray click.py or json.py instead of the library.

@@ -19,7 +19,7 @@ _COMMENT = re.compile(r"(?:^|\s)#.*")
 
 
 def plain_value(text: str, *, may_hold_marks: bool = False) -> str:
-    """Return a value without quotes, a comment, and blanks around it.
+    """Strip the surrounding quotes and blanks from a value, and any comment.
 
     ``may_hold_marks`` means that a ``#`` can be part of the value, as in a folder's
     name. Raises ValueError if the value is ambiguous.
@@ -50,5 +50,5 @@ def refuse_placeholder(text: str) -> None:
 
 
 def is_quoted(text: str) -> bool:
-    """True if the text is in quotes. In a secret, the quotes may be part of it."""
+    """True if the text is in quotes. A secret's quotes may be part of the secret."""
     return len(text) > 1 and _QUOTED.fullmatch(text) is not None

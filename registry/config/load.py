@@ -48,13 +48,13 @@ _DATA_DIR = "cluster.data_dir"
 # Version 0.1.0 accepted any text for these settings. An invalid value is therefore only
 # a warning, because a replica must still start after an upgrade.
 _ANY_TEXT = frozenset((_DATA_DIR, "hana.username"))
-# Version 0.1.0 accepted any URL for these settings if it had a host and one of the
-# listed schemes. So such a URL must not prevent the start.
+# Version 0.1.0 accepted any URL for these settings, as long as the URL had a host and
+# one of the listed schemes. So such a URL must not prevent a replica from starting.
 _ANY_URL = {
     "cluster.advertise": ("http", "https"),
     "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
 }
-# Version 0.1.0 ignored these sections, so a malformed one is only a warning.
+# Version 0.1.0 ignored these sections, so a malformed one causes only a warning.
 _LATER_SECTIONS = frozenset(("dns", "xds"))
 # Settings in which people may write user:password@ before the host.
 _ADDRESSES = frozenset(
@@ -73,7 +73,7 @@ msgspec.convert({}, Config)
 
 
 class _Reading:
-    """The values read so far with their sources, mistakes and warnings."""
+    """The values read so far, their sources, and any mistakes and warnings."""
 
     def __init__(self, home: str) -> None:
         self.home = home
@@ -100,7 +100,7 @@ class _Reading:
     def take_alias(
         self, setting: Setting, raw: object, source: str, place: str, rival: str
     ) -> None:
-        """Store a value given under a setting's alias, after the main name was read.
+        """Store a value given under a setting's alias. Read the main name first.
 
         ``rival`` names a source of settings. If that source has given a value under the
         main name, the alias must have the same value. Version 0.3.0 ignored aliases, so
@@ -148,8 +148,8 @@ def _was_accepted(setting: Setting, text: str) -> bool:
     """Return True if version 0.1.0 accepted this text unchanged.
 
     Every path counts as accepted, because that version did not open every file, and so
-    could start with a wrong path. A text that looks like a key or token is never
-    accepted, because our messages would reveal it.
+    could start with a wrong path. But a text that looks like a private key or a token
+    is never accepted, because our messages would reveal it.
     """
     if setting.name in _ANY_TEXT:
         return True
@@ -277,9 +277,10 @@ def _warn_of_unknown(reading: _Reading, shown: str, name: str) -> None:
 def _take_respelled(
     reading: _Reading, shown: str, name: str, setting: Setting, value: object
 ) -> None:
-    """Store the value of a key that is spelled differently, or warn if it is invalid.
+    """Store the value of a file key that has another spelling than the usual one.
 
-    Version 0.1.0 ignored such keys, so a wrong value must not prevent the start.
+    An invalid value causes only a warning. Version 0.1.0 ignored such keys, so they
+    must not prevent a replica from starting.
     """
     place, source = f"{shown}: {name}", f"file {shown}"
     if name == setting.alias:

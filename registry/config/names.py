@@ -1,15 +1,15 @@
-"""Maps misspelled keys and variables to the intended settings. Does no I/O.
+"""Maps misspelled file keys and variables to the intended settings. Does no I/O.
 
-In the file, other spellings of a key are accepted: ``healthCheck.intervalSeconds``. In
-the environment, another spelling is ignored with a warning, as the variable may belong
-to another program.
+In the configuration file, other spellings of a key are accepted:
+``healthCheck.intervalSeconds``. In the environment, another spelling is ignored with a
+warning, as the variable may belong to another program.
 
-People derive variable names from the file's keys or from other software, or mistype
-them. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown name that has
-it. The variables that we took over from this product's predecessor have no prefix, so
-they are hard to tell from the hundreds of variables of other programs. We therefore
-warn of a name without the prefix only if it begins like one of ours and has a similar
-ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
+People derive variable names from the file's keys or from other software, and sometimes
+mistype the names. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown
+name that has it. The variables that we took over from this product's predecessor have
+no prefix, so they are hard to tell from the hundreds of variables of other programs. We
+therefore warn of a name without the prefix only if it begins like one of ours and has a
+similar ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
 """
 
 import difflib
@@ -69,8 +69,8 @@ _OTHER_WORDS = {
     "TTL": "SERVICE_TTL",
     "XDS_PORT": "SERVICE_REGISTRY_XDS_BIND",
 }
-# How similar a name must be to ours to count as a typo, from 0 to 1 as in difflib.
-# There is one threshold for the name's prefix, and one for its end.
+# How similar a name must be to one of our variable names to count as a typo, from 0 to
+# 1 as in difflib. The name's prefix and its end each have their own threshold.
 _SIMILAR_PREFIX = 0.9
 _SIMILAR_END = 0.8
 _MAX_COMPARED_CHARS = 64
@@ -95,17 +95,17 @@ _LINK_TO_SERVICE = re.compile(r"(\w+)_SERVICE_(HOST|PORT(_\w+)?)")
 
 
 def setting_of(key: str) -> Setting | None:
-    """Return the setting that a dotted key of the file means."""
+    """Return the setting for a dotted key of the configuration file."""
     return BY_NAME.get(key) or BY_ALIAS.get(key) or BY_NAME.get(_KEYS.meant(key) or "")
 
 
 def section_of(key: str) -> str:
-    """Return the section that a key of the file names, or '' if it names none."""
+    """Return the section for a key of the configuration file; '' if there is none."""
     return _SECTIONS.meant(key) or ""
 
 
 def meant_key(key: str) -> str:
-    """Return the key that was probably meant by an unknown one, or ''."""
+    """Return the setting that an unknown name probably means, or ''."""
     return _OTHER_KEYS.meant(key) or _OTHER_KEYS.nearest(key) or ""
 
 
@@ -120,9 +120,9 @@ def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     The correct name is empty if we cannot tell which setting was meant. For a setting
     that has no variable, the correct name is its key in the file.
     """
-    # Someone may give the replica's tokens file in the variable for a client's token
-    # file. The replica would then have no tokens, and its API would be open to
-    # everyone.
+    # Someone may put the path of the replica's tokens file into the similar variable
+    # for a client's token file. The replica would then have no tokens, and its API
+    # would be open to everyone.
     is_replicas = environ.get(_CLIENTS_FILE, "").strip(" \"'").endswith(".toml")
     if is_replicas and not environ.get(_REPLICAS_FILE):
         yield _CLIENTS_FILE, _REPLICAS_FILE
@@ -195,8 +195,8 @@ def _key(setting: Setting) -> str:
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
     """Find the variable names that start with ``beginning``.
 
-    The result maps the rest of each name to its setting. Its keys are in lower case,
-    without underscores.
+    The result maps the rest of each name to its setting. The result's keys are in lower
+    case, without underscores.
     """
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}

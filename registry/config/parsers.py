@@ -1,8 +1,8 @@
 """Parsers that turn a variable's text or a JSON value into a typed setting.
 
-Each raises ValueError with a message that completes "<name> = <value>: ...", and with
-one argument per mistake. The environment and the JSON file use the same parser, so a
-setting means the same in both. Does no I/O.
+Each parser raises ValueError, with one message per mistake as its arguments. A message
+completes the text "<name> = <value>: ...". The environment and the JSON file use the
+same parser, so a setting means the same in both. Does no I/O.
 """
 
 import ipaddress
@@ -28,10 +28,12 @@ _UNFIT = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 _COMMA = re.compile(r"[0-9],[0-9]")
 # Separators of list items. They include newlines, for multi-line YAML strings.
 _BETWEEN_ITEMS = re.compile(r"[,;\s]+")
-# A port without a host, as other servers accept it: 8100, :8100 and *:8100.
+# Matches a port without a host, in the forms that other servers accept: 8100, :8100 and
+# *:8100.
 _ONLY_PORT = re.compile(r"(?:\*?:)?([0-9]+)")
 _BROKEN_SCHEME = re.compile(r"https?(:?/|:$)", re.IGNORECASE)
-# Matches a key, certificate or token that was given in place of a file name.
+# Matches a private key, Raft key, certificate or token that was given in place of a
+# file name.
 _CONTENT = re.compile(r"-----BEGIN |srk1:|srt_[\w-]{20}")
 _WINDOWS_PATH = re.compile(r"[A-Za-z]:[\\/]")
 NO_LOGIN = "must not contain a user or password"
@@ -39,11 +41,11 @@ MAX_TEXT_CHARS = 4096
 # The most peers that the parser accepts. registry.config.rules decides which cluster
 # sizes are allowed.
 MAX_PEERS = 64
-# The most networks in one setting. The address of each health check is compared with
-# every network, so the list must stay short.
+# The maximum number of networks in one setting. The address of each health check is
+# compared with every network, so the list must stay short.
 MAX_NETWORKS = 256
-# The longest DNS zone. It is half the maximum length of a DNS name, which leaves the
-# other half for a service and its tag.
+# The maximum length of a DNS zone. It is half the maximum length of a DNS name, which
+# leaves the other half for a service and its tag.
 MAX_ZONE_CHARS = 127
 
 
@@ -118,7 +120,7 @@ def one_of(*choices: str, also: Mapping[str, str] | None = None) -> Parser:
 
 
 def seconds(*, min_s: float, max_s: float, zero: str = "") -> Parser:
-    """Build a parser of durations; ``zero`` is the meaning of 0, if that is allowed."""
+    """Build a parser of durations. If 0 is allowed, ``zero`` says what 0 means."""
     or_zero = f", or 0 ({zero})" if zero else ""
     wanted = (
         f"must be {min_s:.10g} to {max_s:.10g} seconds{or_zero}, such as 30, 1.5, 500ms"
@@ -231,7 +233,8 @@ def _is_host(host: str) -> bool:
 def address(*, min_port: int = 1, is_own: bool = False) -> Parser:
     """Build a parser of host:port; ``min_port`` 0 lets the system choose the port.
 
-    With ``is_own``, this replica listens there, and a bare port means all interfaces.
+    ``is_own`` means that this replica listens at the address. In that case, a bare port
+    means all interfaces.
     """
 
     def parse(value: object) -> Address:
@@ -287,7 +290,10 @@ def parse_datacenter(value: object) -> str:
 
 
 def parse_zone(value: object) -> str:
-    """Parse a DNS domain. The result is in lower case, without outer dots."""
+    """Parse a DNS domain.
+
+    The result is in lower case, without a leading or trailing dot.
+    """
     text = parse_text(value).removeprefix(".").removesuffix(".")
     if len(text) > MAX_ZONE_CHARS or not _ZONE.fullmatch(text):
         raise ValueError(

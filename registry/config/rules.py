@@ -201,8 +201,8 @@ def _address_mistakes(
 def _place(where: Address) -> Address:
     """Return the same value for all spellings of an address."""
     host = canonical_host(where.host).rstrip(".")
-    # Other addresses in 127.0.0.0/8 stay distinct, because members on different ones
-    # may use the same port.
+    # The other addresses in 127.0.0.0/8 stay distinct, because two members may use the
+    # same port at different loopback addresses.
     return Address("localhost" if host in ("127.0.0.1", "::1") else host, where.port)
 
 
@@ -265,8 +265,8 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         doubts.append(f"{_named(name, origins)} {text}")
 
     check, timeout = config.health_check, "health_check.timeout_seconds"
-    # Warn only if the user has set the timeout. With the default timeout, the user has
-    # merely chosen a short interval.
+    # Warn only if the user has set the timeout. If the default timeout exceeds the
+    # interval, the user has merely chosen a short interval.
     if timeout in origins and check.timeout_seconds > check.interval_seconds:
         doubt(
             timeout,
@@ -328,7 +328,7 @@ def complete(
 
 
 def _reader_id(config: Config) -> str:
-    """Return a name that differs for each read replica, also on one machine."""
+    """Return a unique name for this read replica, even if its machine has others."""
     host = re.sub(r"[^A-Za-z0-9-]", "-", socket.gethostname().partition(".")[0])
     return (
         f"{host[-55:].lstrip('-') or 'read'}-{config.bind_address.port or os.getpid()}"
@@ -340,8 +340,8 @@ def with_http_port(config: Config, port: int) -> Config:
     if config.bind_address.port != 0:
         return config
     advertise = config.cluster.advertise
-    # Only a derived address can have port 0, as the parser refuses that port in a
-    # user's value.
+    # The parser refuses port 0 in an address that the user gives. So an address with
+    # port 0 must be one that we derived.
     if advertise.endswith(":0"):
         advertise = f"{advertise.removesuffix('0')}{port}"
     return msgspec.structs.replace(
@@ -352,7 +352,7 @@ def with_http_port(config: Config, port: int) -> Config:
 
 
 def state_directory(environ: Mapping[str, str]) -> Path:
-    """Return our folder in the XDG state folder. Raises ValueError without a HOME."""
+    """Return our folder under XDG_STATE_HOME. Raises ValueError without a HOME."""
     state = environ.get("XDG_STATE_HOME", "")
     if state and Path(state).is_absolute():
         return Path(state) / "service-registry"

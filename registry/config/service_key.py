@@ -20,7 +20,7 @@ from registry.support.wording.redaction import redact_path
 
 MAX_FILES = 100
 XSUAA_TOKEN_PATH = "/oauth/token"
-# `cf service-key` prints this line before the key.
+# `cf service-key` prints this line before the service key.
 _GREETING = re.compile(r"\AGetting key .*")
 # The token server's URL is checked with this pattern first, because the errors of
 # Python's URL parser would quote a text that may be secret.
@@ -125,8 +125,8 @@ def _client_in(texts: dict[str, str]) -> Login:
         identity, server = f"{texts['certificate']}\n{texts['key']}\n", "certurl"
     if not texts.keys() & {"tokenurl", server}:
         raise ValueError(f"names no token server: it needs a {server} or a tokenurl")
-    # If a service key has a `tokenurl`, its `url` points to some other API, which must
-    # not get the secret.
+    # If a service key has a `tokenurl`, the key's `url` points to some other API, which
+    # must not get the secret.
     url = texts.get("tokenurl") or texts[server].strip().rstrip("/") + XSUAA_TOKEN_PATH
     return Login(texts["clientid"].strip(), secret, url.strip(), identity)
 

@@ -65,7 +65,7 @@ class HealthCheckConfig(msgspec.Struct, frozen=True):
 
 
 class RegistrationConfig(msgspec.Struct, frozen=True):
-    """Settings for what a new registration does to existing ones."""
+    """Settings for how a new registration affects existing registrations."""
 
     exclusive_address: str = "warn"
 
@@ -87,8 +87,8 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
     Invariant of a checked configuration: ``node_id`` and ``data_dir`` are not empty;
     ``peers`` is empty or contains ``node_id``; ``raft_bind`` is None exactly when there
-    is no other member; the three TLS files are only given together. A read replica has
-    peers, but is not among them, and has no ``raft_bind``.
+    is no other member; the three TLS files are either all set or all empty. A read
+    replica has peers, but is not among them, and has no ``raft_bind``.
     """
 
     node_id: str = ""

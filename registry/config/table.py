@@ -46,7 +46,8 @@ class Setting:
     parse: Parser
     help: str
     secret: bool = False
-    # An alternative file key and an alternative environment variable.
+    # An alternative key in the configuration file, and an alternative environment
+    # variable.
     alias: str = ""
     env_alias: str = ""
 
@@ -436,7 +437,7 @@ def default_of(name: str) -> object:
 
 
 def render(value: object) -> object:
-    """Render a value as JSON types, as in the file."""
+    """Convert a value to the JSON types that it has in the configuration file."""
     if value is None:
         return ""
     if isinstance(value, dict):

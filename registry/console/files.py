@@ -41,12 +41,14 @@ FILES = {
 }
 
 
-# Folders whose files are at /page/NAME: the views, and the libraries that they use.
+# The files in these folders are served at /page/NAME. They are the console's views, and
+# the libraries that the views use.
 FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
-# Python values that are inserted into each script that needs them. We do not serve them
-# as one shared JavaScript module: behind a load balancer, the browser could fetch that
-# module from an older replica, which would lack the file or one of its exports.
+# These Python values are inserted into each script that needs them. We do not serve
+# them as one shared JavaScript module: behind a load balancer, the browser could fetch
+# that module from an older replica, and that replica could lack the module or one of
+# its exports.
 _SHARED_VALUES = {
     "/page/cluster.js": {"SILENT_MS": HEARD_WITHIN_MS, "BEHIND": BEHIND_ENTRIES},
     "/page/locks.js": {"ELECTION": ELECTION_PREFIX, "MAX_TTL_S": MAX_TTL_S},
@@ -60,12 +62,13 @@ _SHARED_VALUES = {
     },
 }
 _VALUES_PLACEHOLDER = b"/* from files.py */ {}"
-# The datacenter's name is inserted into the page, so that it shows before the login.
+# The datacenter's name is inserted into the HTML, so that users see the name before
+# they log in.
 _DATACENTER_PLACEHOLDER = b"{datacenter}"
 
 
 class Console:
-    """The page's files, read once."""
+    """The files of the web console, which are read only once."""
 
     def __init__(self, datacenter: str) -> None:
         assets = resources.files("registry.console") / "assets"
@@ -86,9 +89,9 @@ class Console:
             self._files[path] = filled, kind
 
     def file(self, request: web.Request, origins: Sequence[str]) -> web.Response:
-        """Return one of the files.
+        """Return one of the console's files.
 
-        ``origins`` are the other sites that the page may call.
+        ``origins`` are the other sites that the console may call.
         """
         found = self._files.get(request.path)
         if found is None:

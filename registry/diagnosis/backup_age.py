@@ -1,4 +1,4 @@
-"""Detects from the times of the latest backups whether regular backups have stopped.
+"""Detects whether regular backups have stopped, given the latest backup times.
 
 The registry does not know the schedule of a backup job, so it looks for a regular
 interval.
@@ -16,8 +16,8 @@ SAME_BACKUP_MS = 30_000
 # Backups count as scheduled if two consecutive gaps between backups differ by at most
 # this fraction.
 EVEN_SHARE = 0.1
-# A backup is overdue after this many usual gaps. That allows for one missed backup, and
-# for the next backup to take a little longer.
+# A backup is overdue after this many times the usual gap between backups. That leaves
+# time for one missed backup, and lets the next backup take a little longer.
 OVERDUE_AFTER_GAPS = 2.5
 
 
@@ -32,7 +32,8 @@ def last_backup(saved_ms: Iterable[int], now_ms: int) -> LastBackup | None:
     gaps = [abs(later - earlier) for earlier, later in pairwise(times)]
     is_regular = any(abs(a - b) <= EVEN_SHARE * max(a, b) for a, b in pairwise(gaps))
     age_ms = max(0, now_ms - times[-1])
-    # Use the second-longest gap, as the longest may be an earlier failure. A long gap
-    # that recurs, such as a weekend, is part of the schedule.
+    # Use the second-longest gap, because the longest gap may come from an earlier
+    # failure of the backups. A long gap that recurs, such as a weekend, is part of the
+    # schedule.
     is_overdue = is_regular and age_ms > OVERDUE_AFTER_GAPS * sorted(gaps)[-2]
     return LastBackup(time_of(times[-1]), age_ms, is_overdue)

@@ -21,8 +21,8 @@ _UNNAMED = "another service"
 def barred_warnings(registration: Registration | None) -> list[str]:
     """Return a warning for each name that the registration is blocked from.
 
-    The warnings do not name the older service, which the client may not be allowed to
-    see.
+    The warnings do not name the service that had the name first, because the client may
+    not be allowed to see that service.
     """
     if registration is None or not registration.bars:
         return []
@@ -62,8 +62,8 @@ def stand_in_findings(
     view = catalog.service(name)
     every = (one.registration for one in (view.every() if view else ()))
     bars = (bar for r in every if r.bars and r.datacenter for bar in _relevant_bars(r))
-    # Report names that differ only in case once: a Eureka instance is also blocked from
-    # the lower-case form of its own name.
+    # If names differ only in case, report only one of them. Such pairs occur because a
+    # Eureka instance is also blocked from the lower-case form of its own name.
     for bar in islice({b.name.lower(): b for b in bars}.values(), MAX_FINDINGS):
         text = _meaning(bar, bar.senior if sees(bar.senior) else _UNNAMED)
         yield Finding(
@@ -74,10 +74,10 @@ def stand_in_findings(
 
 
 def _relevant_bars(registration: Registration) -> list[Bar]:
-    """Return the name blocks (bars) to report for a registration.
+    """Return the records (bars) that block a registration from a name, for reporting.
 
-    If a name is blocked because another service spells it alike (SPELLING), other
-    blocks on that name are left out.
+    If a name is blocked because another service has a similar spelling (SPELLING), the
+    other bars on that name are left out.
     """
     bars = registration.bars
     spelled = {bar.name for bar in bars if bar.tag == SPELLING}

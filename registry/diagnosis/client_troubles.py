@@ -16,10 +16,11 @@ from registry.wire.advice import ADVICE, finding
 from registry.wire.explanations import ClientTrouble, TroubleCode
 from registry.wire.findings import Finding
 
-# A write to a feature that the registry lacks, or does not offer to this client.
+# A client tried to write with a feature that the registry lacks, or does not offer to
+# this client.
 NOT_OFFERED: Final = "not_offered"
-# The features that a client can use only if it has permissions for keys, and only once
-# the cluster's upgrade is finalized.
+# A client can use these features only if it has permissions for keys, and only once the
+# cluster's upgrade is finalized.
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has deregistered a live registration that another machine had made.
 ENDED_BY_OTHER: Final = "ended_by_other"
@@ -42,7 +43,7 @@ HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 TOKEN = "token"
 
-# The most troubles of each code that are kept. Beyond that, the oldest is dropped.
+# At most this many troubles are kept for each code. Beyond that, the oldest is dropped.
 KEPT = 500
 FORGOTTEN_AFTER_S = {
     NOT_OFFERED: 600.0,
@@ -162,7 +163,7 @@ def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """Yield a finding if machines keep deregistering each other's services.
 
     An operator's cleanup is not reported: an operator removes each registration only
-    once, and owns no registrations that others remove.
+    once, and has no registrations of their own for others to remove.
     """
     both = {one.client for one in counts} & {one.owner for one in counts}
     found = [

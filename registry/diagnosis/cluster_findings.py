@@ -38,7 +38,7 @@ def cluster_findings(
     apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
     # If this replica reports OTHER_HISTORY about itself, that finding already covers
-    # the following problems.
+    # its conflicts with the members in ``apart``.
     if rules.OTHER_HISTORY not in degraded:
         for member in apart:
             text = f"{member.node_id} and {me} have acknowledged different"
@@ -79,7 +79,7 @@ def cluster_findings(
 def _without_leader(
     view: ClusterView, degraded: Collection[str], lost: list[MemberView]
 ) -> list[ClusterFinding]:
-    """Explain why this replica has no contact with a leader, or serves no reads."""
+    """Explain why this replica cannot reach a leader, or why it serves no reads."""
     me, total = view.node_id, len(view.voters)
     running = total - sum(member.votes for member in lost)
     if not view.recovered:

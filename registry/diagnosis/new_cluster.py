@@ -53,7 +53,7 @@ class NewCluster:
             self._note(client, HEARTBEAT, unknown_id)
 
     def note_token(self, client: str | None) -> None:
-        """Record a client that was refused for a token from another cluster."""
+        """Record a client whose token was refused as belonging to another cluster."""
         self._note(client, TOKEN)
 
     def _is_evidence(self, unknown_id: str) -> bool:

@@ -23,15 +23,16 @@ from registry.wire.explanations import IgnoredCheck
 
 KEPT = 1_000
 MAX_TEXT_CHARS = 300
-# Secrets are hidden in this many characters of a text, before the text is cut to
-# MAX_TEXT_CHARS. Cutting first could leave half a secret, which may not be recognized.
+# Secrets are redacted in the first MAX_REDACTED_CHARS characters of a text. Only then
+# is the text cut to MAX_TEXT_CHARS. Cutting first could leave half a secret, which the
+# redaction might not recognize.
 MAX_REDACTED_CHARS = 2_000
 
 
 class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """The sender of a request, and its subject as far as that could be parsed."""
+    """A request's sender, and as much of its target as could be parsed."""
 
-    # The client's address, or that of a proxy in between.
+    # The client's address, or the address of a proxy between the client and us.
     peer: str
     # Method and route, such as ``POST /register``.
     request: str
@@ -64,8 +65,8 @@ class Refusals:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
         # The time when each warning was last seen; the newest is at the end.
         self._warned = BoundedMap[Warned, int](KEPT)
-        # Maps a service id to the index at which it registered, and the reason why its
-        # check was ignored.
+        # Maps a service id to a pair: the log index of its registration, and the reason
+        # why its check was ignored.
         self._ignored = BoundedMap[str, tuple[int, IgnoredCheck]](KEPT)
         self.troubles = ClientTroubles()
         self.tokens = TokenRefusals()
@@ -106,7 +107,8 @@ class Refusals:
     ) -> list[tuple[Warned, int]]:
         """Return warnings and their times, the newest first.
 
-        ``subjects`` are names, ids, hosts and addresses of clients.
+        Only warnings about ``subjects`` are returned. A subject is a name, an id, a
+        host, or a client's address.
         """
         hosts = {canonical_host(subject) for subject in subjects if subject}
         of_subject = (
@@ -120,7 +122,10 @@ class Refusals:
         return list(islice(of_subject, limit))
 
     def note_ignored(self, check: IgnoredCheck, index: int) -> None:
-        """Record why a check of the registration made at ``index`` was ignored."""
+        """Record why a check was ignored.
+
+        ``index`` is the log index at which the check's registration was made.
+        """
         self._ignored.put(check.service_id, (index, cut(check)))
 
     def ignored_checks(self, catalog: Catalog) -> list[IgnoredCheck]:

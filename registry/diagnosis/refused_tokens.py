@@ -7,8 +7,9 @@ cannot flood these tables.
 
 The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
 counted only if its signature was verified. A replica cannot always recognize a removed
-token. If the removed entry was in the tokens file, or was the last entry for its
-issuer, the replica must have accepted the token at some time since the replica started.
+token. Suppose that the removed entry was in the tokens file, or was the last entry for
+its issuer. Then a replica recognizes the token only if it has accepted that token since
+the replica's start.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,12 +27,12 @@ TOKEN_REFUSED = "token_refused"
 # longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.
 RECENT_S = 150
 MAX_TOKENS = 500
-# The most client addresses kept for each token.
+# The maximum number of client addresses that are kept for each token.
 MAX_CLIENTS = 5
 MAX_HEARTBEATS = 10_000
 MAX_ID_CHARS = 512
 MAX_NAMED = 10
-# The path parameters that identify what a heartbeat renews, across all protocols.
+# The path parameters, in any protocol, that identify what a heartbeat renews.
 _RENEWED = ("service_id", "instance_id", "check_id", "sync")
 _ENDED = {"removed": "was removed", "expired": "has expired"}
 
@@ -54,7 +55,8 @@ class TokenRefusals:
         self.totals: dict[str, float] = dict.fromkeys(get_args(EndReason), 0)
         # For each token, maps a client address to the last time that it sent the token.
         self._clients = BoundedMap[FormerToken, BoundedMap[str, float]](MAX_TOKENS)
-        # Maps a heartbeat's id to the token and wall time of its last refusal.
+        # Maps the id in a refused heartbeat to the token and the wall time of the last
+        # such refusal.
         self._heartbeats = BoundedMap[str, tuple[FormerToken, int]](MAX_HEARTBEATS)
 
     def note(self, token: FormerToken, address: str, now_s: float) -> None:

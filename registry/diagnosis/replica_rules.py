@@ -35,8 +35,8 @@ SUPERSEDED_BY = {
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
     ),
     LAGGING: frozenset({"disk_full", "disk_hangs", "disk_read_only", "no_descriptors"}),
-    # After a refused login, hide logs_not_shipped. Its advice is to try a login, which
-    # could lock the account.
+    # After a refused login, hide logs_not_shipped. The advice for that code is to try a
+    # login, which could lock the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }
 # The problem codes that already explain why a replica has not caught up.

@@ -1,4 +1,4 @@
-"""Finds instances that may be dead, while another service passes their checks."""
+"""Finds instances that may be dead although another service answers their checks."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -8,16 +8,17 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.addresses import host_port
 from registry.wire.explanations import ReusedAddress
 
-# The most shared addresses to examine, and the most instances at each address.
+# At most MAX_ADDRESSES shared addresses are examined, and at most MAX_AT_EACH instances
+# at each address.
 MAX_ADDRESSES, MAX_AT_EACH = 1_000, 8
 
 
 def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
     """Yield listed, probed instances whose address another service registered later.
 
-    An exclusive registration normally ends the older registrations at its address. The
-    older instance then remains only if the later service's token could not prove that
-    the instance belongs to another pod.
+    An exclusive registration normally ends the older registrations at its address. It
+    leaves an older instance in place only if the newer registration's token could not
+    prove that the older instance belongs to another pod.
     """
     addresses = catalog.instances.addresses
     for host, port in islice(addresses.shared, MAX_ADDRESSES):
@@ -33,8 +34,9 @@ def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
 
 def _may_be_dead(older: Instance, newer: Instance) -> bool:
     old, new = older.registration, newer.registration
-    # Skip the cases that are handled elsewhere. A sync removes its own copies. And an
-    # exclusive registration ends the others at its address, so an instance that is
-    # still there must have registered again, and is alive.
+    # Skip the cases that are handled elsewhere. A sync removes its own copies. An
+    # exclusive registration ends the other registrations at its address. So if the
+    # older instance is still at that address, it must have registered again, and is
+    # alive.
     is_judged = old.copy is not None or new.exclusive or (old.pod and new.pod)
     return older.status is Status.HEALTHY and old.is_probed and not is_judged

@@ -1,4 +1,4 @@
-"""The facts about a replica that `GET /cluster` needs besides the cluster view."""
+"""Facts about a replica, which `GET /cluster` combines with the cluster view."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ class Vitals:
     """A replica's facts about itself and its machine."""
 
     version: str
-    # The newest schema of commands that the replica knows.
+    # The newest command schema that the replica supports.
     schema: int
     # Whether other machines may register services without a token or certificate.
     is_open: bool
@@ -26,8 +26,8 @@ class Vitals:
     # The first few instances that only some replicas can reach. Only the leader has
     # this list.
     partly_reachable: tuple[PartlyReachable, ...] = ()
-    # How other replicas can authenticate: ``certificate``, ``key``, or both. It may be
-    # empty if the replicas talk over loopback.
+    # How other replicas can authenticate: ``certificate``, ``key`` (the Raft key), or
+    # both. The tuple may be empty if the replicas talk over loopback.
     raft_security: tuple[str, ...] = ()
     # How the connection to each connected member is authenticated, by member id.
     secured_by: Mapping[str, str] = field(default_factory=dict)
@@ -40,7 +40,7 @@ class Vitals:
     consul_agent_per_machine: bool = False
     has_tokens: bool = False
     cpu_limit: CpuLimit | None = None
-    # Whether each peer and read replica has the same tokens as we do, by id. A read
-    # replica compares with its feeder's tokens. Replicas that are silent or run an
-    # older release are left out.
+    # Whether each peer and read replica has the same tokens as we do, by id. If we are
+    # a read replica, we compare our tokens with our feeder's. Replicas that are silent
+    # or run an older release are left out.
     same_tokens: Mapping[str, bool] = field(default_factory=dict)

@@ -23,8 +23,8 @@ _LISTENS, _CONNECTED = 1 << 10, 1 << 1 | 1 << 8
 _HEAD = struct.Struct("=IHHII")
 _REQUEST = struct.Struct("=BBxxI2s46x")
 _SOCKET = struct.Struct("=Bxxx4x16s")
-# The encoded attribute INET_DIAG_SKV6ONLY. It marks a socket bound to :: that accepts
-# no IPv4 connections, such as the sockets that asyncio creates.
+# The encoded attribute INET_DIAG_SKV6ONLY. It marks a socket that is bound to "::" but
+# accepts no IPv4 connections. asyncio creates such sockets.
 _ONLY_IPV6 = struct.pack("=HHB", 5, 11, 1)
 _ANY = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}
 _MAX_BYTES = 64 * 1024

@@ -33,9 +33,9 @@ class Registrations:
     ) -> None:
         self._locks = locks
         self.caller = caller
-        # Called with ``drain_s`` after an instance has deregistered, to wait for
-        # callers with an old list. `registry run` sets a function that may return
-        # sooner.
+        # Called with ``drain_s`` after an instance has deregistered. It waits for
+        # callers that still have an old list. `registry run` replaces it with a
+        # function that may return sooner.
         self.drain: Callable[[float], Awaitable[None]] = asyncio.sleep
         self._asker = asker
         self._timeout_s = timeout_s
@@ -112,8 +112,8 @@ class Registrations:
     def _renew_others_at(self, new: Keeper) -> None:
         """Send heartbeats for this client's other services at ``new``'s address.
 
-        Registering ``new`` may have replaced them. A heartbeat reveals that, and the
-        service then registers again.
+        Registering ``new`` may have replaced their registrations. If so, the heartbeat
+        reveals the loss, and the replaced service registers again.
         """
         for one in self._kept:
             is_there = (one.host, one.port) == (new.host, new.port)
@@ -121,7 +121,7 @@ class Registrations:
                 one.wake()
 
     def crashed(self, cause: str) -> None:
-        """Record a crash that all registrations report. Any thread may call this."""
+        """Record a crash, for all registrations to report. Any thread may call this."""
         for keeper in self._kept.copy():
             keeper.crashed(cause)
 

@@ -1,4 +1,4 @@
-"""Records in a call whether aiohttp is waiting for the instance or for the caller.
+"""Tracks, for each call, whether aiohttp is waiting for the instance or the caller.
 
 This needs aiohttp's internals, because its tracing hooks report neither the end of a
 write, nor a wait for more of a body.
@@ -16,7 +16,7 @@ from registry.client.picking.call_state import CallState
 
 
 def session_for_calls(original: aiohttp.ClientSession) -> aiohttp.ClientSession:
-    """Return a copy of a session that tracks its requests, and never repeats one.
+    """Copy a session. The copy tracks its requests, and never repeats a request.
 
     aiohttp itself would resend even a PUT or DELETE if the connection breaks.
     """

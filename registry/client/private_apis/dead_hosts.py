@@ -1,4 +1,4 @@
-"""Keeps a client from waiting for a dead host, which does not reset connections.
+"""Keeps a client from waiting for a dead host, which sends no TCP resets.
 
 1. If a connect gets no response, it is repeated on further sockets, and the first
    socket to connect is used. A load balancer chooses the host once for each socket, so
@@ -7,8 +7,8 @@
 2. TCP keepalive closes a connection whose peer has stopped responding.
 
 Both measures need only the peer's kernel, which responds even while the replica process
-is overloaded or frozen. So they cause no work for a live replica, and make no client
-leave it.
+is overloaded or frozen. So they cause no work for a live replica, and never make a
+client leave a live replica.
 """
 
 from typing import Any
@@ -25,7 +25,7 @@ SOCKETS = 4
 class DeadHostConnector(aiohttp.TCPConnector):
     """A connector that detects dead hosts, if ``dead_after_s`` is set.
 
-    It repeats a slow connect on more sockets, and turns on TCP keepalive.
+    If connecting is slow, it tries on more sockets, and turns on TCP keepalive.
     """
 
     def __init__(self, *, dead_after_s: int = 0, **options: Any) -> None:

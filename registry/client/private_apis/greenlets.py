@@ -21,7 +21,7 @@ from registry.support.outbound.lookups import are_threads_green
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """Return a loop for a thread of its own, which may be a greenlet."""
+    """Return an event loop for a dedicated thread, which may be a greenlet."""
     if not are_threads_green():
         return asyncio.new_event_loop()
     pid = os.getpid()

@@ -45,16 +45,16 @@ class _Repaired(aiohttp.TCPConnector):
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
         # Make aiohttp call ``create`` instead of the loop's ``create_connection``. To
-        # do so, pass aiohttp a proxy of this connector, which has a proxy of the loop.
-        # The proxies serve only this call, as tasks and sessions must keep seeing the
-        # real loop.
+        # do so, pass aiohttp a wrapper of this connector, whose loop is also a wrapper.
+        # The wrappers serve only this call, because tasks and sessions must keep seeing
+        # the real loop.
         seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
         connect = aiohttp.TCPConnector._wrap_create_connection
         return await connect(seen, *arguments, **options)
 
 
 class _Overlay:
-    """A proxy for an object that replaces some of the object's attributes."""
+    """Wraps an object, and replaces some of its attributes."""
 
     def __init__(self, original: object, **replaced: object) -> None:
         self._original = original

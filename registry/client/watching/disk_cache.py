@@ -34,7 +34,7 @@ PAUSE_S = 1.0
 # An unchanged list is written again after this time, or after a tenth of the cache's
 # maximum age if that is shorter.
 RENEW_S = 60.0
-# Timeouts of a read, and of the last writes when the client closes.
+# The timeout for reading a file, and for the final writes when the client closes.
 LOAD_S = CLOSE_S = 1.0
 # The maximum number of concurrent file reads. A disk that hangs therefore blocks only
 # this many threads, plus one thread for writes.
@@ -45,8 +45,8 @@ MAX_ALIASES = 4
 # The maximum number of services for which the client logs why it did not use their
 # lists on disk.
 MAX_EXPLAINED = 100
-# The prefix of an alias's key. It cannot collide with a service name, as those have no
-# spaces.
+# The prefix of an alias's cache key. Such a key cannot collide with a service name,
+# because service names have no spaces.
 _ALIAS = "alias "
 
 _log = logging.getLogger("registry.client")
@@ -78,8 +78,8 @@ def files_for(
         login = str(Path(credentials.file_name(file)).absolute())
     else:
         login = str(credentials.authorization(token))
-    # Logins in URLs go into the hash that identifies the caller, but must not be
-    # written to disk.
+    # A user and password in a URL go into the hash that identifies the caller, but must
+    # not be written to disk.
     users = sorted({urlsplit(url).netloc.rpartition("@")[0] for url in urls})
     given = tuple(sorted({credentials.without_login(url)[0] for url in urls}))
     name = caller or os.environ.get(CALLER_SETTING, "")
@@ -137,8 +137,8 @@ class DiskCache:
     async def recall(self) -> tuple[str, Sequence[str]]:
         """Return the saved id of the cluster, and its members' URLs.
 
-        The disk is read only once. An id or members that a replica has sent take
-        precedence over the saved values.
+        The disk is read only once. If a replica has sent the id or the members, these
+        take precedence over the saved values.
         """
         if self._files is None:
             return "", ()
@@ -295,9 +295,9 @@ class DiskCache:
         Python's own pool would make the process wait at exit for a disk that hangs.
         """
         loop = asyncio.get_running_loop()
-        # Before a fork, the blocking client pauses the threads of its loop's default
-        # executor. So on that client's loop, pass None to run the job in the default
-        # executor.
+        # On the blocking client's loop, pass None, which runs the job in the loop's
+        # default executor. That client pauses the default executor's threads before a
+        # fork.
         threads = None if has_lookups(loop) else self._threads
 
         async def run() -> T | None:

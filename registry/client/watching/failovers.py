@@ -14,8 +14,8 @@ from registry.client.background import in_background
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# A new policy takes effect once the instances of its failover services have loaded, or
-# after this time if they have not. The delay is needed because the new policy may leave
+# A new policy takes effect once the instances of its failover services have loaded, but
+# at the latest after this time. The delay is needed because the new policy may leave
 # only the failover services to take calls.
 LOADING_S = 1.0
 # The pause before the next try to read a failover service that could not be read.
@@ -55,7 +55,7 @@ class Failovers:
         return view
 
     def forbidden(self, name: str) -> None:
-        """Close the failover views of a service that the token may not discover."""
+        """The token may no longer discover ``name``, so close its failover views."""
         for view in list(self._loaders):
             if any(standby.name == name for standby in view.standbys):
                 _keep(view, [one.name for one in view.standbys if one.name != name])
@@ -94,8 +94,8 @@ class Failovers:
             view.has_run_out = False
             await asyncio.sleep(AGAIN_S)
             # Each refused read adds a line to the registry's log. So if all reads were
-            # refused, repeat them only if a call has needed the failover since the last
-            # try.
+            # refused, repeat the reads only if a call has needed the failover since the
+            # last try.
             is_refused = all(isinstance(error, Refused) for error in errors.values())
             if view.has_run_out or not is_refused:
                 errors = await self._open_missing(view, names)

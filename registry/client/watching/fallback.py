@@ -1,4 +1,4 @@
-"""Decides when to use a list from the disk cache instead of a service's first read.
+"""Decides when to stop waiting for a service's first read, and use the disk cache.
 
 If the read gets no response within PATIENCE_S, and the cache has a list, all replicas
 are probed concurrently:

@@ -76,7 +76,7 @@ _STREAM = "text/event-stream"
 # The client backs off from an overloaded replica separately for each kind of request.
 # This is the kind of the requests that open event streams.
 KIND = "events"
-# The most bytes that are read from the body of an error response.
+# At most this many bytes are read from the body of an error response.
 _MAX_REFUSAL_BYTES = 4_096
 _HELD_BACK = "perhaps a proxy buffers the stream"
 _NO_SUCH_PATH = (404, 405, 406, 501)
@@ -133,11 +133,12 @@ class Feed:
         self._on_forbidden = on_forbidden
         self._disk = cache or DiskCache()
         self._views: dict[str, set[View]] = {}
-        # For each list from disk that no replica has confirmed yet, the Unix time of
-        # its last confirmation before it was saved; see ``View.saved_s``.
+        # Covers the lists that were loaded from disk, and that no replica has confirmed
+        # since. Maps each list's service to the Unix time at which the list was last
+        # confirmed; see ``View.saved_s``.
         self._saved_s: dict[str, float] = {}
         # The views that ``call`` uses as its cache, as opposed to those from ``watch``.
-        # Such a view does not make the registry record the client as a caller of the
+        # A cache view does not make the registry record the client as a caller of the
         # service.
         self._caches: set[View] = set()
         self._mirror = Mirror()
@@ -168,9 +169,9 @@ class Feed:
         # When polling last read each service.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
-        # Called with the services that have changed or begun to fail, or whose events
-        # may have been missed. The reporter then stops deferring its reports on these
-        # services.
+        # Called with the names of services that have changed or begun to fail, or whose
+        # events may have been missed. The client's reporter, which reports calls to the
+        # registry, then stops deferring its reports on these services.
         self.on_news: Callable[[Collection[str]], None] = lambda _: None
         self._is_streaming = False
         # True if a service was added, or a newer list was read, after the stream was
@@ -221,7 +222,7 @@ class Feed:
         return view
 
     def refresh(self, name: str, listing: Listing) -> None:
-        """Update the views with a list just read, if the service is still watched."""
+        """Update a service's views with a newly read list, if it is still watched."""
         if name in self._views:
             self._put_if_newer(name, listing)
             self._show({name})
@@ -366,7 +367,7 @@ class Feed:
                 self._on_lost(url, error)
             finally:
                 self._note_streaming(is_streaming=False)
-                # Clean up only if no other task has replaced this one.
+                # Clean up only if no other task has replaced the current task.
                 if self._span is span:
                     self._span = None
                     self._mirror.discard_block()

@@ -37,7 +37,7 @@ MAX_FILE_BYTES = 16 * 1024 * 1024
 # deleted first.
 MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
 # If a saved list is dated more than this many seconds into the future, a clock is
-# wrong. The list's age is then unknown, so it is not used.
+# wrong. The list's age is then unknown, so the list is not used.
 MAX_AHEAD_S = 60.0
 # A temporary file that is older than this was left behind by a process that died.
 ABANDONED_S = 600.0
@@ -110,8 +110,8 @@ class ListFiles:
     def find_cluster(self) -> Cluster | None:
         """Return the saved cluster for the client's configured URLs.
 
-        Without an exact match, return the newest saved cluster that contains all of
-        these URLs.
+        If no cluster was saved for exactly these URLs, return the newest saved cluster
+        whose URLs include all of them.
         """
         found, start = [], f"{_hash(self._caller)}-"
         with suppress(FileNotFoundError), self._opened() as folder:
@@ -292,7 +292,7 @@ def _is_ours(found: os.stat_result) -> bool:
 
 
 def _listed(folder: int) -> list[str]:
-    """List only our own files, as a user can name a folder that has other files."""
+    """List only the cache's own files, because the folder may hold other files."""
     with os.scandir(folder) as entries:
         return [entry.name for entry in entries if _OURS.fullmatch(entry.name)]
 

@@ -3,10 +3,10 @@
     reset ... instance, instance ... id    the whole state, then each change
               instance, gone ... id
 
-Each line of the diagram is a block. A *block* is all the events of one log index, and
-only its last event has an id. A block is applied when that id has arrived; an
-incomplete block has no effect. So the lists always show the state at one index, and the
-index only grows.
+Each line of the diagram is a block of the events ``reset``, ``instance`` and ``gone``.
+A *block* is all the events of one log index, and only its last event has an id. A block
+is applied when that id has arrived; an incomplete block has no effect. So the lists
+always show the state at one index, and the index only grows.
 
 The first block of each stream, and each block with a ``reset``, has all policies. A
 replica of an older version sends no policies. The client then drops the policies that
@@ -35,8 +35,9 @@ from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import Policy
 from registry.support.names.addresses import canonical_host
 
-# How long the client keeps its instances after the cluster has lost its data. Services
-# that use this library register again sooner than that, at their next heartbeat.
+# How long the client keeps the instances in its lists after the cluster has lost its
+# data. Services that use this library register again within this time, at their next
+# heartbeat.
 HELD_S = 20.0
 # The size limit for the events of one log index. It is enough for a service of half a
 # million instances.
@@ -44,8 +45,8 @@ MAX_BLOCK_BYTES = 256 * 1024 * 1024
 
 Address = tuple[str, int]
 Service = dict[Address, Entry]
-# An event's kind, the service and address that it is about, and its instance or policy
-# (None if it has neither).
+# An event's kind, the service and address that the event is about, and the instance or
+# policy that it carries (or None).
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
 # A policy, the time at which each instance began its slow start, and the addresses that
 # a failover must avoid (see ``Routing.vacated``).
@@ -73,17 +74,17 @@ class Mirror:
         # The index at which each service's list was read. The list already includes all
         # events up to that index.
         self._read_at: dict[str, int] = {}
-        # The services that have a host that is not spelled in its canonical form. Older
-        # registries treat each spelling as a different instance, so ``entries`` must
-        # remove the duplicates.
+        # The services in which some instance's host is not in its canonical spelling.
+        # Older registries treat each spelling as a different instance, so ``entries``
+        # must remove the duplicates.
         self._respelled: set[str] = set()
         self._held: dict[str, Service] = {}
         self._held_until_s: float | None = None
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
-        # For each service, the default policy settings of the replica that sent the
-        # service's policy.
+        # Maps each service to the policy defaults of the replica from which the
+        # service's policy came.
         self.defaults: dict[str, Defaults] = {}
         self._stream_defaults = USUAL
         self._is_first_block = False
@@ -189,9 +190,9 @@ class Mirror:
     def hold(self, name: str, now_s: float) -> bool:
         """Keep showing a service's current instances after the cluster lost its data.
 
-        Return True if this is the first service to be kept. That call sets one deadline
-        for all services, ``HELD_S`` from now, after which ``release`` drops the kept
-        instances.
+        Return True if this is the first service to be kept. The first service sets one
+        deadline for all services, ``HELD_S`` from now. After the deadline, ``release``
+        drops the kept instances.
         """
         self._held[name] = dict(self._services.get(name, {}))
         if self._held_until_s is not None:
@@ -200,7 +201,10 @@ class Mirror:
         return True
 
     def release(self, now_s: float) -> set[str]:
-        """Drop the instances kept by ``hold`` if it is time; return their services."""
+        """Drop the instances that ``hold`` has kept, once their time is up.
+
+        Return the names of their services.
+        """
         if self._held_until_s is None or now_s < self._held_until_s:
             return set()
         names, self._held, self._held_until_s = set(self._held), {}, None

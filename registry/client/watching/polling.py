@@ -33,17 +33,18 @@ WAIT_S = 15
 # The shortest wait of a blocking query. If a proxy allows only shorter waits, the
 # client uses non-blocking reads instead.
 MIN_WAIT_S = 3
-# The pause after a response that came at once without a change: the registry, or a
-# proxy in front of it, does not support waiting.
+# The pause after a response that came at once, and had no change. Such a response means
+# that the registry, or a proxy in front of it, does not support waiting.
 PAUSE_S = 2.0
-# The pause after a response with a change, as some services change all the time.
+# The pause after a response that has a change. It is needed because some services
+# change all the time.
 CHANGED_PAUSE_S = 0.2
 # A client that follows more services than this uses non-blocking reads. Each blocking
 # query occupies a connection, and the program's other reads need connections too.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
-# The rate of reads while replicas refuse event streams. It is low, as they may be
-# overloaded.
+# The rate of reads while replicas refuse event streams. It is low, because the replicas
+# may be overloaded.
 GENTLE_READS_PER_S = 2.0
 UNKNOWN_HISTORY = "index_unknown_history"
 
@@ -52,7 +53,7 @@ class Listed(Protocol):
     """Receives the responses to the queries."""
 
     def __call__(self, name: str, listing: Listing, *, is_live: bool) -> None:
-        """Receive a list. With ``is_live``, later changes will arrive without delay."""
+        """Receive a list. ``is_live`` means that later changes will arrive at once."""
 
 
 class InstanceList(msgspec.Struct):

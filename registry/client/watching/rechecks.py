@@ -1,7 +1,7 @@
 """Reads a service's instance list again when calls to it fail or are overdue.
 
-The list may be outdated in that case. The event stream is not enough: a frozen replica
-looks like a replica without news until its stream has been silent for 40 s. A read, in
+The list may be outdated in that case. The event stream is not enough: the client
+notices a frozen replica only after the stream has been silent for 40 s. A read, in
 contrast, switches to another replica after a second.
 """
 

@@ -27,10 +27,10 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# A client without a caller name gets that name when it registers, and many programs
-# watch other services before they register. So for this long, an unnamed client tells
-# the registry not to record it as a caller. Otherwise the registry would show the
-# client twice for a day: once without its name, and once with it.
+# A client without a caller name gets one when it registers, but many programs watch
+# other services before they register. So for this long, an unnamed client tells the
+# registry not to record it as a caller. Otherwise the registry would show the client
+# twice for a day: once without its name, and once with it.
 NAME_WAIT_S = 10.0
 # Settings of ``refresh``. A list counts as fresh for FRESH_S after it was read.
 # REFRESH_WITHIN_S is the timeout of a refresh. After a failure, there is no refresh for
@@ -84,11 +84,11 @@ class ViewSource:
         caller.on_change = self.feed.renamed
 
     async def watch(self, name: str) -> View:
-        """Watch a service. The client counts as its caller until the view is closed."""
+        """Watch a service. The client counts as a caller until the view is closed."""
         # A client without a caller name may get one later, when it registers. It can
-        # then reopen its stream under that name, but it cannot rename a read that the
-        # registry has already recorded. So an unnamed client asks the registry not to
-        # record its first read.
+        # then reopen its stream under that name. But if the registry has already
+        # recorded a read, the client cannot change the caller name in that record. So
+        # an unnamed client asks the registry not to record its first read.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -173,12 +173,12 @@ class ViewSource:
             self.feed.renamed()
 
     async def exists(self, name: str, *, is_noted: bool) -> bool:
-        """True if a service has instances or a policy. This does not watch it."""
+        """True if a service has instances or a policy. The service is not watched."""
         listing = await self._read(name, is_cache=True, is_unnoted=not is_noted)
         return bool(listing.entries or listing.policy.whole())
 
     async def peek(self, name: str) -> list[Instance]:
-        """Read a service's instances without being recorded as its caller."""
+        """Read a service's instances. The registry does not record us as a caller."""
         with unnoted():
             answer = await self._ask(name)
         return decoded(answer, InstanceList).instances
@@ -186,9 +186,9 @@ class ViewSource:
     async def services(
         self, after: str, limit: int, datacenter: str = ""
     ) -> ServicePage:
-        """Return the page of services that follows the name ``after``.
+        """Return the next batch of services, starting after the name ``after``.
 
-        Without ``datacenter``, the page has the local services.
+        Without ``datacenter``, the batch has the local services.
         """
         query = f"?after={quote(after, safe='')}&limit={limit}"
         if datacenter:

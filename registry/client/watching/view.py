@@ -45,8 +45,9 @@ SIGN_S = 20.0
 # replica is not logged.
 LOG_AFTER_S = 3.0
 # When an instance loses a tag, such as ``leader``, calls that need the tag wait up to
-# this long for another instance to get it. That is enough for a leader under `registry
-# run`, which drains for a second before its program ends.
+# this long for another instance to get the tag. That is enough time for a handover
+# under `registry run`, where the old leader drains for a second before its program
+# ends.
 HAND_OVER_S = 3.0
 
 _Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry], Defaults]
@@ -62,7 +63,8 @@ class Change:
     instances: tuple[Instance, ...]
     added: tuple[Instance, ...]
     removed: tuple[Instance, ...]
-    # Instances whose fields have changed at the same address, with the new values.
+    # The new values of the instances that have kept their address, but changed in other
+    # fields.
     changed: tuple[Instance, ...]
 
 
@@ -120,8 +122,8 @@ class Freshness:
         # The reason that a replica gave for refusing the token. It is cleared when
         # changes arrive again.
         self.refusal = ""
-        # How stale the data of the replica that sends the stream may be. It is above 0
-        # if that replica has lost contact with the leader.
+        # How stale the data may be at the replica that sends the stream. The value is
+        # above 0 if that replica has lost contact with the leader.
         self.replica_age_s = 0.0
 
     def heard(self, *, is_live: bool = True, ago_s: float = 0.0) -> None:
@@ -141,7 +143,7 @@ class Freshness:
         self._heard_s, self._is_live = self._clock() - self._silent_s(), False
 
     def lost(self) -> None:
-        """Record that no replica pushes changes; called after each failed try."""
+        """Record that no replica pushes changes. Called after each failed attempt."""
         self._is_live, now_s = False, self._clock()
         if self._lost_s is None:
             self._lost_s = now_s
@@ -197,14 +199,14 @@ class View:
         # may be created during a handover.
         self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
         # The condition wakes the threads that wait for a tag, and the event wakes the
-        # tasks.
+        # asyncio tasks that wait for a tag.
         self._retagged = threading.Condition(self._lock)
         self._retagged_event = asyncio.Event()
         # The remaining attributes are for other modules of the library.
         self.policy: Policy | None = None
-        # The policy's retry settings. ``retry`` is set if retries are limited by the
-        # policy's retry budget. ``retry_rules`` is set if the policy also decides which
-        # calls are retried.
+        # Both attributes hold the policy's retry settings, or None. ``retry`` is set if
+        # the policy's retry budget applies. ``retry_rules`` is set only if the policy
+        # also decides which calls are retried.
         self.retry: Retry | None = None
         self.retry_rules: Retry | None = None
         self.breaker = DEFAULT.breaker
@@ -212,14 +214,14 @@ class View:
         self.timeout_s: float | None = None
         self.retry_budget = RetryBudget()
         self.has_several_versions = False
-        # The healthy instances that wait for trial calls, and when their number last
-        # changed.
+        # The healthy instances that wait for trial calls, and the time when the number
+        # of these instances last changed.
         self.half_open: tuple[Instance, ...] = ()
         self.half_open_s = 0.0
         # When the view was made, and when the last call to the service began.
         self.opened_s, self.called_s = time.monotonic(), -math.inf
-        # When the list must be read again before use. This matters only where the
-        # loop's thread may be paused, as under uWSGI.
+        # After this time, the list must be read again before it is used. This matters
+        # only if the event loop's thread may be paused, as under uWSGI.
         self.fresh_until_s = 0.0
         # The arguments of the latest call of ``update``, and the failover services
         # named by the policy in that call.
@@ -240,13 +242,14 @@ class View:
         # called after each change of the entries, and when the view closes.
         self.entries: Sequence[Entry] = ()
         self.on_update: Callable[[], None] = lambda: None
-        # Called with the service, tags and zone of a pick that failed although the
-        # service lists stand-ins, which are instances of another datacenter.
+        # Called if a pick fails although the service lists stand-ins (instances of
+        # another datacenter). The arguments are the pick's service, tags and zone.
         self.on_miss: Callable[[str, Tags, str], None] = lambda *_: None
-        # Called from any thread with the service of a call that has failed.
+        # Called from any thread when a call has failed. The argument is the service's
+        # name.
         self.on_failure: Callable[[str], None] = lambda _: None
-        # While the list comes from disk: when a replica last confirmed it, as a Unix
-        # time. Otherwise None.
+        # The Unix time at which a replica last confirmed a list that was loaded from
+        # disk. None if the list does not come from disk.
         self.saved_s: float | None = None
 
     def __repr__(self) -> str:
@@ -261,7 +264,7 @@ class View:
         self.close()
 
     def close(self) -> None:
-        """Stop following the service. Loops over its changes end."""
+        """Stop following the service, and end any ``async for`` loop over this view."""
         if not self.is_closed:
             self.is_closed = True
             self._close(self)
@@ -366,7 +369,8 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> _Plan:
-        # Read the policy and its failover views under one lock, so that they match.
+        # Read the policy and its failover views while holding the lock once, so that
+        # they are consistent with each other.
         with self._lock:
             callees, wanted = [self._router.callee()], self._router.headers
             standbys, routing = self.standbys, self._latest[1]
@@ -391,7 +395,10 @@ class View:
         return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
-        """Wait for an instance with these tags, like ``choose`` but asynchronously."""
+        """Wait for an instance with these tags.
+
+        ``choose`` waits likewise, but blocks.
+        """
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
             with suppress(TimeoutError):

@@ -38,9 +38,9 @@ from registry.wire.traffic import ServiceTraffic
 
 # The maximum number of suggestions.
 MAX_SHOWN = 100
-# If no service was typed, suggest instances only if the registry has at most this many
-# services and instances. We must fetch them all, because the API cannot search ids and
-# addresses by prefix.
+# If no service was typed, suggest instances only if the registry has at most
+# MAX_SERVICES services and MAX_INSTANCES instances. We must fetch all instances,
+# because the API cannot search ids and addresses by prefix.
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
@@ -90,7 +90,7 @@ def _outages(context: Context) -> OutageList:
 
 
 def _ask_or_none[T](context: Context, path: str, wanted: type[T]) -> T | None:
-    """GET a path, or return None on failure, as an older replica may lack it."""
+    """GET a path. Return None on failure: an older replica may lack the path."""
     try:
         return _ask(context, path, wanted)
     except (*FAILURES, Unavailable):
@@ -101,8 +101,8 @@ def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the prefix that all suggestions share. If a matching name was cut
-    # off by the limit and lacks that prefix, fetch that name too. Otherwise the shell
+    # A shell inserts the common prefix of all suggestions. The limit may have excluded
+    # a matching name that lacks this prefix. If so, fetch that name too, or the shell
     # would insert too much.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
@@ -131,7 +131,7 @@ def service_and_instance_names(
 
 
 def version_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest the versions of the service that the user has typed."""
+    """Suggest the versions of the service named on the command line."""
     path = path_of("services", context.params["name"], "traffic", instances=0)
     versions = _ask(context, path, ServiceTraffic).versions
     return _some((one.version for one in versions if one.version), incomplete)
@@ -146,8 +146,9 @@ def machine_names(context: Context, param: Parameter, incomplete: str) -> list[s
 
 def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest locks and elections that are held, or in their lock delay."""
-    # The API requires ``after`` to be a valid name. So use the typed text without its
-    # last character, which sorts before every name that begins with the typed text.
+    # The API requires ``after`` to be a valid name, so use the typed text without its
+    # last character. This shorter text sorts before every name that begins with the
+    # typed text.
     path = path_of("locks", after=incomplete[:-1] or None)
     return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
@@ -163,7 +164,7 @@ def key_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
     names = [one.name for one in page.folders] + [one.name for one in page.keys]
     # A shell treats a single suggestion as the complete argument. So if the only
-    # suggestion is a folder, also suggest its contents.
+    # suggestion is a folder, also suggest the folder's contents.
     if len(names) == 1 and page.folders:
         names += key_names(context, param, names[0])
     return [] if page.next else _some(names, incomplete)
@@ -176,7 +177,7 @@ def member_names(context: Context, param: Parameter, incomplete: str) -> list[st
 
 
 def _just_before(name: str) -> str:
-    """Return the ``after`` value that makes a paged list start at this name."""
+    """Return the ``after`` value that makes a paginated list start at this name."""
     return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
 
 

@@ -59,8 +59,8 @@ NOUNS = {
     "setting": "config",
     "svc": "services",
 }
-# Each row lists verbs that mean the same. A command group uses only a few verbs of a
-# row, and the other verbs are corrected to one of those.
+# Each row lists verbs that mean the same. A command group accepts only a few verbs of a
+# row. If the user types another verb of that row, we suggest an accepted one.
 SYNONYMS = (
     ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
     ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
@@ -140,7 +140,8 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
     if isinstance(command, click.Group):
         return _within_group(command, first, rest)
     verb = rest[0] if rest else ""
-    # Another command's name follows `services`, as in `services register shop …`.
+    # The user may have typed `services` before another command's name, as in `services
+    # register shop …`.
     if first == "services" and len(rest) > 1:
         other = OTHER_WORDS.get(verb, verb)
         if other in root.commands:
@@ -227,7 +228,7 @@ def _synonym_in(group: click.Group, word: str) -> str | None:
 
 
 def _with_known_options(line: _Line) -> tuple[str, ...] | None:
-    """Replace options that the command lacks. None if no replacement is known."""
+    """Replace unknown options with the command's own. None if that is not possible."""
     known = {"--help", "-h"}
     for parameter in line.command.params:
         if isinstance(parameter, click.Option) and not parameter.hidden:

@@ -86,7 +86,10 @@ class Seconds(_InSeconds, click.FloatRange):
 
 
 class LockTtl(Seconds):
-    """A lock's TTL. Its error explains that the TTL need not cover the whole job."""
+    """A lock's TTL. A value that is too long gets an explanation.
+
+    The error message says that the TTL need not cover the whole job.
+    """
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
         if self.max and (scalars.seconds(str(value)) or 0) > self.max:

@@ -152,7 +152,10 @@ class ClusterState:
 
     @property
     def leader(self) -> str | None:
-        """The leader that replicas are in contact with. The highest Raft term wins."""
+        """The leader that the replicas are in contact with.
+
+        If they name different leaders, the one with the highest Raft term counts.
+        """
         heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
@@ -181,8 +184,9 @@ def cluster_state(
 ) -> ClusterState:
     """Ask these replicas, and all members and read replicas that any of them names.
 
-    If ``urls`` names only the local replica and it does not respond, the addresses of
-    the others come from its settings. Raises Unavailable if no replica responds.
+    If ``urls`` names only the local replica and that replica does not respond, the
+    other replicas' addresses come from the local settings. Raises Unavailable if no
+    replica responds.
     """
     token = authorization_for(urls)
 
@@ -235,7 +239,7 @@ def cluster_state(
 def _ask_readers(
     asked: list[Replica], urls: list[str], timeout_s: float = EACH_TIMEOUT_S
 ) -> tuple[Replica, ...]:
-    """Query the read replicas in ``asked``, and those that it reports as connected.
+    """Query the read replicas that are in ``asked``, or connected to a replica in it.
 
     Read replicas may all advertise the same load balancer. So try the IP address that a
     member sees first, then the advertised URL, and last a URL at which some read
@@ -273,7 +277,7 @@ def _ask_readers(
 def _same_id_in_other_clusters(
     found: Mapping[str, Replica], asked: Iterable[Replica]
 ) -> Iterator[Replica]:
-    """Return replicas of other clusters whose node id is also in ``found``.
+    """Yield replicas that have an id from ``found``, but belong to another cluster.
 
     Standalone replicas are all called `registry`. If machines were meant to form one
     cluster but each runs standalone, they must not be mistaken for a single replica.
@@ -330,7 +334,7 @@ def _members_of(replicas: Iterable[Replica]) -> list[Member]:
 
 
 def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
-    """Return where to ask each member and read replica, by id, and the token for them.
+    """Return the addresses of all replicas by node id, and the token to send them.
 
     A member that responds at one of the user's ``urls`` is asked there first: from
     another network, the address that it advertises may lead nowhere. Raises Unavailable
@@ -370,8 +374,8 @@ def ask_each(
 ) -> tuple[dict[str, JsonAnswer], dict[str, str]]:
     """Get a JSON object from each replica.
 
-    Returns the responses, and the reasons why other replicas gave none, both by node
-    id.
+    Returns two dicts, keyed by node id: the responses, and the reason for each missing
+    response.
     """
 
     def read(content: bytes) -> JsonAnswer | str:
@@ -532,9 +536,9 @@ def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
     if first.status or not second_url:
         return first
     second = _as_member(member.node_id, ask_one(Place(second_url)))
-    # If both addresses fail, report the first failure. Report the second instead if the
-    # second host name resolves here, and the first address was missing or led to a
-    # closed port of our own machine.
+    # If both addresses fail, normally report the first failure. But report the second
+    # failure if two conditions hold: the second host name resolves here, and the first
+    # address was missing or led to a closed port of our own machine.
     is_known = not second.reason.startswith(UNKNOWN_HOST)
     is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
     return second if second.status or is_better else first
@@ -553,8 +557,8 @@ def _second_url(member: Member) -> str:
     loopback address, too.
     """
     own, url = own_replica.settings(), urlsplit(member.http)
-    # A replica that its peers refuse does not know their Raft addresses, so fall back
-    # on the local settings.
+    # A replica that is refused by its peers does not know their Raft addresses, so fall
+    # back on the local settings.
     raft = split_host_port(member.raft) or own.cluster.peers.get(member.node_id)
     if not raft or is_loopback(raft[0]) or not is_loopback(url.hostname or "localhost"):
         return ""
@@ -607,7 +611,7 @@ def _get_from(
 
 
 def _get(place: Place, path: str, token: Authorization, timeout_s: float) -> _Response:
-    """GET a path by the URL, and by the IP address if that gets no response.
+    """GET a path at the replica's URL. If that gets no response, try its IP address.
 
     Both attempts share one timeout. Raises one of FAILURES.
     """

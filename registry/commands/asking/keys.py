@@ -23,10 +23,11 @@ from registry.errors import NoLeader, NotPermitted, TooManyRequests
 from registry.state.keys.limits import KEY_LIMITS, MAX_OPERATIONS, MAX_TRANSACTION_BYTES
 from registry.wire.keys import Keys
 
-# The largest response to read: the whole key-value store, as base64 in JSON.
+# The size limit of a response. It allows for the whole key-value store, as base64 in
+# JSON.
 MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
-# The maximum number of tries for a write without an index from the caller. Such a write
-# is tried again if another client changes the key between our read and our write.
+# The maximum number of tries for a write if the calling code gives no index. Such a
+# write is tried again if another client changes the key between our read and our write.
 MAX_TRIES = 20
 _STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
 
@@ -50,7 +51,7 @@ class StoredKey:
         return (other and (other.value, other.flags)) == (self.value, self.flags)
 
     def refuse_if_locked(self, *, force: bool) -> None:
-        """Raise CommandFailed for a locked key, as a write could mislead its holder."""
+        """Raise CommandFailed for a locked key: writing could mislead its holder."""
         if self.session and not force:
             text = f"{self.key} is locked by the session {self.session}"
             raise CommandFailed(text).with_hint("to change it anyway, add --force")

@@ -31,7 +31,7 @@ class Lists:
     def ask(
         self, urls: list[str], name: str, **query: object
     ) -> list[dict[str, object]]:
-        """Read all pages of a list, like ``ask_pages``, and note if it is partial."""
+        """Read a whole list, like ``ask_pages``, and record whether it is partial."""
         try:
             pages = list(each_page(urls, name, **query, permitted=self.permitted))
         except CommandFailed as error:
@@ -43,7 +43,7 @@ class Lists:
         return [item for page in pages for item in page.items(name)]
 
     def fields(self) -> dict[str, object]:
-        """Return the field that marks a JSON document as partial, if it is."""
+        """Return the JSON field ``partial`` if any list was partial, or else {}."""
         return {"partial": True} if self.is_partial else {}
 
     def note_part(self) -> None:

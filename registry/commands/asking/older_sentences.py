@@ -8,7 +8,8 @@ import re
 
 from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 
-# The first phrase that is a prefix of ``waiting_for`` gives the code.
+# If ``waiting_for`` starts with one of these phrases, the first such phrase gives the
+# code.
 _WAITING = {
     "all members, to found the cluster": WaitingCode.FOUNDING,
     "more members of its cluster": WaitingCode.MORE_MEMBERS,
@@ -43,7 +44,6 @@ def _add_trouble_codes(member: Member) -> None:
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
     # Skip the address at the start of the text, as a host such as hockey:8101 would
-    # match "key". Not every text has an address: the one about a test connection has
-    # none.
+    # match "key". The text about a test connection does not start with an address.
     if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

@@ -30,7 +30,7 @@ def settings() -> Config:
 def admin_socket(own: Config, url: str) -> Path | None:
     """Return the local replica's admin socket, if ``url`` means that replica.
 
-    The socket needs no token. It is used in place of the default address, and of the
+    The socket needs no token. It is used if ``url`` is the default address, or the
     replica's own port on this machine. For users who cannot open the socket, the result
     is None, and the command uses the network.
     """
@@ -79,7 +79,8 @@ def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
         with suppress(OSError):
             context.load_verify_locations(file)
     # Present a client certificate only if the replica uses no tokens. With tokens, the
-    # certificate is not needed, and the connection would fail if it were rejected.
+    # certificate is not needed, and the connection would fail if the replica rejected
+    # the certificate.
     if own.tls.client_ca_file and not own.auth.tokens_file:
         with suppress(OSError):
             context.load_cert_chain(own.tls.cert_file, own.tls.key_file, password="")

@@ -93,7 +93,7 @@ SILENT = "it does not answer"
 PAGE = 1000
 MAX_PAGES = 1000
 LOGIN_PATH = "/access/login"
-# A key of ``_command_memory``. Its value is True if the command may use a saved login.
+# The entry of ``_command_memory`` that is True if the command may use a saved login.
 _MAY_USE_LOGIN = "may use a login"
 
 
@@ -231,9 +231,9 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
     ``urls`` must include the member addresses that the replicas have reported. If any
-    address uses https, the token is sent over plain http only to addresses that already
-    got it with the command's first request. An empty string stands for an unknown
-    address, and is ignored.
+    address uses https, the token is withheld from the plain http addresses, except
+    those that already got the token with the command's first request. An empty string
+    stands for an unknown address, and is ignored.
     """
     memory, known = _command_memory(), [url for url in urls if url]
     try:
@@ -250,7 +250,10 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
 
 
 def allow_login(is_allowed: bool) -> None:
-    """Set whether this command may use a saved login, before its first request."""
+    """Set whether this command may use a saved login.
+
+    Call this before the command's first request.
+    """
     _command_memory()[_MAY_USE_LOGIN] = is_allowed
 
 
@@ -380,8 +383,9 @@ def ask(
     - ``translate`` replaces ``read`` for another protocol, and also returns the status.
     - ``what`` describes the response in the notice about a long wait.
 
-    A replica without contact to a leader may have stale data. Then the others are
-    asked, too. If all are stale, the newest response is returned with a warning.
+    A replica without contact to a leader may have stale data. After a response from
+    such a replica, the other replicas are asked, too. If all responses are stale, the
+    newest response is returned with a warning.
 
     A replica that has timed out is tried last for the rest of the command. In a cluster
     of more than three, several replicas may be down. So after a timeout, the remaining
@@ -527,7 +531,7 @@ def _say_once(topic: str, warning: str) -> None:
 def ask_pages(
     urls: list[str], *segments: str, **query: object
 ) -> list[dict[str, object]]:
-    """Read all pages of a list, and return its items.
+    """Read a paginated list to its end, and return its items.
 
     The last segment of the path is also the name of the field that holds the items.
     """
@@ -536,7 +540,7 @@ def ask_pages(
 
 
 def each_page(urls: list[str], *segments: str, **query: object) -> Iterator[JsonAnswer]:
-    """Yield the response for each page of a list."""
+    """Read a paginated list, and yield each response."""
     after = ""
     for _ in range(MAX_PAGES):
         path = path_of(*segments, **query, limit=PAGE, after=after or None)

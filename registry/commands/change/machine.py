@@ -1,4 +1,4 @@
-"""`registry machine`: list machines, and take their instances out of the list."""
+"""`registry machine`: lists machines, and unlists the instances on a machine."""
 
 from collections.abc import Iterator
 

@@ -335,7 +335,7 @@ def edit(url: str, output: str) -> None:
         offered = commented(comments) + text
         edited = click.edit(offered, extension=".json", require_save=False) or ""
         text = uncommented(edited)
-        # Editors, and click, add a newline to a last line without one.
+        # If the last line has no newline, editors and click add one.
         if edited.rstrip() == offered.rstrip() or not text.strip():
             break
         try:
@@ -404,7 +404,7 @@ def commented(lines: list[str]) -> str:
 
 
 def uncommented(text: str) -> str:
-    """Return the text without comments; no line of JSON begins with ``//``."""
+    """Remove the ``//`` comment lines. No line of JSON can be mistaken for one."""
     lines = text.splitlines(keepends=True)
     mark = COMMENT.strip()
     return "".join(line for line in lines if not line.lstrip().startswith(mark))
@@ -429,7 +429,7 @@ def _rows(document: Document, usual: Document, path: str) -> list[tuple[object, 
 
 
 def _keep(text: str) -> None:
-    """Keep what the user typed in a file, so that it need not be typed again."""
+    """Save the user's text to a file, so that it need not be typed again."""
     handle, path = mkstemp(prefix="policy-", suffix=".json")
     with open(handle, "w", encoding="utf-8") as file:
         file.write(text)
@@ -456,9 +456,9 @@ def _with_release(urls: list[str], document: Document) -> Document:
     wanted = rules.read(document, _name())
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
-    # Accept the file if its default route is absent, is the release's own route, or is
-    # the route that the release replaced. That replaced route is rebuilt from its
-    # conditions, which the release's split has kept.
+    # Accept the file in three cases: it has no default route, its default route is the
+    # release's own route, or its default route is the one that the release replaced. We
+    # rebuild the replaced route from the conditions that the release's split has kept.
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"
@@ -486,7 +486,7 @@ def _report_shares(urls: list[str], document: Document) -> None:
 
 
 def _warn_of_canary(urls: list[str]) -> None:
-    """Warn if an undo has brought back a canary, which no command is watching."""
+    """Warn if an undo has restored a canary, because no command is watching it."""
     with suppress(CommandFailed):
         canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:

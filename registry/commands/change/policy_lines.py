@@ -34,7 +34,7 @@ def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]
 
 
 def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
-    """Show each route's shares, and with ``is_compared`` also the present shares."""
+    """Show each route's traffic shares, and with ``is_compared`` the current ones."""
     policy = Policy(routes=tuple(Route(one.match) for one in preview.routes))
     for route, one in zip(policy.routes, preview.routes, strict=True):
         if shares := _shares(one, is_compared=is_compared):

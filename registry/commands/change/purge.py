@@ -74,8 +74,7 @@ def purge(
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
     # Leaked names usually end in a number, and often share their prefix with real
-    # names. So if the names without a number are a minority, do not purge them by
-    # default.
+    # names. So by default, keep the names without a number if they are a minority.
     kept = found.unnumbered
     if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
         query["numbered"] = True

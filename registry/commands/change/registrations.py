@@ -100,7 +100,7 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
-    """True if the registry remembers this id, so an earlier try has removed it."""
+    """True if the registry remembers this id, which means an earlier try removed it."""
     path = path_of("instances", service_id, consistent="true")
     return ask(urls, "GET", path, absent=404, has="status").status != 404
 

@@ -3,7 +3,7 @@
 The argument is first tried as an id, which names exactly one registration. At an
 address there can be instances of several services, and each instance can have several
 registrations. So an address is accepted only if it matches one registration, or if the
-user wants all of them.
+user wants to act on all registrations at that address.
 """
 
 import ipaddress

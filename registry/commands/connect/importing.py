@@ -144,8 +144,8 @@ def import_(
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
         # The kind to assume if the source does not respond. With a login or
-        # --both-ways, assume Eureka: the kind EARLIER allows neither, and the error
-        # about that would hide the real problem.
+        # --both-ways, assume Eureka: the kind EARLIER rejects both options, and that
+        # error would hide the real problem.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))
@@ -273,7 +273,7 @@ def _print_lines(events: Sequence[ImportEvent]) -> None:
 
 
 def _print_json(results: Iterable[str], events: Sequence[ImportEvent]) -> None:
-    """Print one line of JSON with the services by result."""
+    """Print one line of JSON with the services, grouped by result."""
     document: dict[str, list[dict[str, object]]] = {result: [] for result in results}
     for one in events:
         found = one.found

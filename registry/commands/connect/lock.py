@@ -56,7 +56,7 @@ FENCE_SETTING = "SERVICE_REGISTRY_LOCK_FENCE"
 # The exit code if another process holds the lock. It is EX_TEMPFAIL of sysexits.h.
 HELD = 75
 MAX_TIME_S = 86_400
-# The most processes that a message lists.
+# A message lists at most this many processes.
 MAX_NAMED = 5
 
 
@@ -135,10 +135,10 @@ def _without_dashes() -> WrongSetting:
 def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a command while holding a lock.
 
-    The command finds the lock's fence in SERVICE_REGISTRY_LOCK_FENCE. Signals and its
-    exit code are passed through. If the lock is lost, all its processes get SIGTERM,
-    and SIGKILL before the lock can pass on. The command does not inherit --url,
-    --token-file or --ca-file.
+    The command finds the lock's fence in SERVICE_REGISTRY_LOCK_FENCE. Signals and the
+    command's exit code are passed through. If the lock is lost, all of the command's
+    processes get SIGTERM. They get SIGKILL before another process can take the lock.
+    The command does not inherit --url, --token-file or --ca-file.
 
     The exit code is 75 if another process holds the lock, 76 if the lock was lost, 1 if
     the registry refused, and 3 if no replica could answer.
@@ -229,7 +229,7 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
 def _not_granted(error: RegistryError, options: _Options) -> int:
     """Return the exit code if another process holds the lock, or raise CommandFailed.
 
-    It is an error if the lock is refused because of its lock delay. Such a lock has no
+    A refusal during the lock delay counts as an error. In that period the lock has no
     holder, so no machine would run the job.
     """
     code = getattr(error, "code", "")
@@ -255,8 +255,8 @@ async def _run(
     environ = {NAME_SETTING: held.name, FENCE_SETTING: str(held.fence)}
     if not program.start(os.environ | environ):
         return program.ended.result()
-    # Make the command the terminal's foreground job at once. Do not do so in a
-    # pipeline, where a pager may need the terminal.
+    # Make the command the terminal's foreground job at once. Skip this in a pipeline,
+    # where a pager may need the terminal.
     if os.isatty(0) and os.isatty(1):
         program.lend_terminal()
     await _first_of(_until_gone(program, held.name), lost.wait())
@@ -303,12 +303,15 @@ async def _first_of(*events: Awaitable[object]) -> None:
 
 
 def _stderr_is_terminal() -> bool:
-    """True if stderr is a terminal. Under cron it is not, and output causes mail."""
+    """True if stderr is a terminal.
+
+    Under cron it is False, and cron sends any output by mail.
+    """
     return os.isatty(2)
 
 
 def _end_by_ctrl_c(program: GuardedProgram) -> None:
-    """Die by SIGINT, as only that makes a calling shell stop its loop or script."""
+    """Die by SIGINT, which is the only way to stop a calling shell's loop or script."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if program.has_kept_ctrl_c:
         # The terminal sent SIGINT only to the command's process group, so send it to

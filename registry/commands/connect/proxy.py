@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from registry.proxy.server import ProxySettings
     from registry.proxy.tracing import Tracing
 
-# File descriptors per connection: the caller's socket, the socket to its instance, and
-# an idle socket in the connection pool.
+# File descriptors per connection: the caller's socket, the socket to the called
+# instance, and an idle socket in the connection pool.
 FILES_PER_CONNECTION = 3
 # Under `registry run`, how long the proxy waits for calls in flight when it stops.
 UNDER_RUN_GRACE_S = 1.0
@@ -305,9 +305,9 @@ def _tracing(caller: str) -> Tracing | None:
 def import_modules() -> None:
     """Import the proxy's modules without two side effects that would use 5 MB.
 
-    structlog imports the package rich if it is installed. aiohttp reads the system's
-    certificate authorities for its default TLS context, although our connections have
-    contexts of their own.
+    First, structlog would import the package rich, if that is installed. Second,
+    aiohttp would read the system's certificate authorities for its default TLS context,
+    although our connections have contexts of their own.
     """
     bundle = os.environ.get(_CA_BUNDLE)
     os.environ[_CA_BUNDLE] = os.devnull

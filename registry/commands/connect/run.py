@@ -77,7 +77,7 @@ POLL_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
 # The shortest and the longest drain time if --drain is not given. Docker kills a
-# container 10 s after SIGTERM. The deregistration may take 3 s of that time, and the
+# container 10 s after SIGTERM. The deregistration may take 3 of these 10 s, and the
 # program needs time for its own shutdown.
 MIN_DRAIN_S, MAX_DRAIN_S = 1.0, 4.0
 ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
@@ -142,9 +142,9 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a program, and keep it registered while it runs.
 
     The program is listed as soon as its port takes connections, and is taken off the
-    list before it gets SIGTERM. Signals and its exit code are passed through. If it
-    crashes, the registry is told the cause. With SERVICE_REGISTRY_REGISTER=false, the
-    program runs without being registered.
+    list before it gets SIGTERM. Signals and the program's exit code are passed through.
+    If it crashes, the registry is told the cause. With SERVICE_REGISTRY_REGISTER=false,
+    the program runs without being registered.
 
     The program inherits the environment, but not --url, --token-file or --ca-file.
 
@@ -162,8 +162,9 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # With None, the drain lasts as long as the port has connections. --elect does not
-    # use such a drain, because a service has no leader while its former leader drains.
+    # With None, the drain lasts as long as the port has connections. --elect uses a
+    # fixed drain time instead, because a service has no leader while its former leader
+    # drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")

@@ -246,8 +246,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     """Poll the cluster every second. Raises Unavailable if the first poll fails."""
     now = _moment(urls)
     end_notices()
-    # From now on ask all members, as the replica that --url names may stop. If there
-    # are read replicas, also keep the addresses from --url, as we may not be able to
+    # From now on ask all members, because the replica that --url names may stop. If
+    # there are read replicas, also keep the addresses from --url, in case we cannot
     # reach the members.
     kept = urls if now.state.readers else []
     urls = [*kept, *(r.url for r in now.state.replicas if r.url and r.url not in kept)]

@@ -81,8 +81,8 @@ def why(query: str, url: str, output: str) -> None:
     """Say why a service or an instance is listed, or not.
 
     QUERY is a service name, an id, HOST:PORT, a host, a machine or a linked datacenter.
-    An id may be the registry's, or the one that a client of Consul or Eureka has sent.
-    Every replica is asked.
+    You can give the registry's id of an instance, or the id that its Consul or Eureka
+    client has sent. Every replica is asked.
 
     The state of a service does not change the exit code.
 
@@ -140,7 +140,7 @@ def _states_in(answer: Why) -> list[ServiceHealth]:
 
 
 def _with_causes(answers: Iterable[Why]) -> list[ServiceHealth]:
-    """Collect the states with a likely cause from all replicas.
+    """From all replicas, collect the service states that have a likely cause.
 
     A recently started replica may not know a cause that the others know.
     """
@@ -232,7 +232,7 @@ def merged_lines(
 
 
 def _causes(answers: dict[str, Why]) -> list[str]:
-    """List the refused tokens from all replicas.
+    """List the tokens that any replica has refused.
 
     Only the replica that got a heartbeat knows that its token was refused.
     """
@@ -320,7 +320,7 @@ def _count_lines(answer: Why, *, has_states: bool, has_outages: bool) -> Iterato
 def _healthy(
     instances: Sequence[Found], findings: Sequence[Finding], *, with_service: bool
 ) -> Iterator[Finding]:
-    """Yield a line for each healthy instance, unless a finding replaces it."""
+    """Yield a line for each healthy instance, unless a finding is shown instead."""
     warned = [one.text for one in findings if one.code == "healthy"]
     for one in instances:
         own = f"{address_of(one)} ({_ids(one.service_id, one.client_id)})"
@@ -336,8 +336,8 @@ def _condensed(
 ) -> tuple[list[Finding], set[str]]:
     """Remove repeated facts, and group similar findings, for a terminal.
 
-    Also returns the instances that were merged into a group, and so no longer have a
-    line of their own.
+    Returns the findings, and the instances that were merged into a group. These
+    instances no longer have a line of their own.
     """
     is_service = answer.matched == "service"
     problems = {p.code for state in said for p in state.problems} if is_service else ()
@@ -369,7 +369,7 @@ def _condensed(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Reword a finding to match the service states; remove the code from its cause."""
+    """Reword a finding to match the printed states, and drop its cause's code."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -387,7 +387,7 @@ def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
 
 
 def _with_advice(finding: Finding) -> str:
-    """Return one string, so that merging keeps the advice with its finding."""
+    """Join a finding and its advice, so that merging keeps them together."""
     suffix = f"\n    try: {plain(finding.advice)}" if finding.advice else ""
     return finding.text + suffix
 
@@ -404,7 +404,7 @@ def machine_line(machine: MachineSummary) -> str:
 
 
 def link_line(datacenter: str, state: str, age_s: float) -> str:
-    """Describe a link's state and delay, given the values from `/why` or `/syncs`."""
+    """Describe a datacenter link's state and delay, from `/why` or `/syncs`."""
     text = f"the link to {plain(datacenter)} is {plain(state)}"
     return f"{text}: its list was last confirmed {age(age_s * 1000)}"
 
@@ -421,7 +421,7 @@ def check_words(check: NamedCheck) -> str:
 
 
 def probe_lines(probe: Probe | MachineCheck) -> Iterator[str]:
-    """Yield indented lines with a check's settings and its last failed response."""
+    """Yield indented lines with a check's settings and its last failing response."""
     every, timeout = (
         f"{seconds:g}" if seconds is not UNSET else "-"
         for seconds in (probe.interval_seconds, probe.timeout_seconds)

@@ -1,7 +1,7 @@
-"""Merges the findings of `registry why` about instances with the same cause.
+"""Merges the findings of `registry why` that give several instances the same cause.
 
-This is for a terminal. It parses the findings' text, so it also works with older
-replicas.
+Findings are merged only in a terminal. This module parses the findings' text, so it
+also works with older replicas.
 """
 
 import re
@@ -55,7 +55,7 @@ class Grouped(NamedTuple):
 def grouped(
     findings: Iterable[Finding], registrations: Iterable[Found | Transition]
 ) -> Grouped:
-    """Merge equal findings about ``registrations``, which may be present or ended."""
+    """Merge equal findings about ``registrations``, including ended registrations."""
     ids: dict[str, list[str]] = {}
     for one in registrations:
         own = (one.service_id, one.client_id if isinstance(one, Found) else "")
@@ -70,7 +70,7 @@ def grouped(
 
 
 def warnings_once(findings: Iterable[Finding]) -> list[str]:
-    """Say each warning about requests once, with its senders and its last time."""
+    """Describe each warning about requests once: who sent them, and when last."""
     odd: list[str] = []
     groups: dict[tuple[str, str], list[re.Match[str]]] = {}
     for one in findings:

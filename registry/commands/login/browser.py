@@ -1,8 +1,8 @@
 """Sends a person to their browser, and waits for the issuer's response.
 
-The issuer redirects the browser to a port on localhost. If the command runs on another
-machine than the browser, that page does not load. The person then pastes the page's
-address into the terminal instead.
+The issuer redirects the browser to a port on localhost. If the command and the browser
+run on different machines, the browser cannot load that localhost URL. The person then
+pastes the URL into the terminal instead.
 """
 
 import os

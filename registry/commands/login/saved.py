@@ -1,10 +1,10 @@
 """Saves a person's logins in a file, renews them, and decides where they are sent.
 
 A command uses a login only if all its --url addresses were given to `registry login`.
-Any other address that the command contacts was reported by those replicas. TLS ties a
-host name to one cluster, but a forwarded local port can lead to another cluster
-tomorrow. So a replica at a loopback address gets the login only after it has reported
-that it belongs to the login's cluster.
+The command may also contact other addresses, but only those that the replicas at --url
+have reported. TLS ties a host name to one cluster, but a forwarded local port can lead
+to another cluster tomorrow. So a replica at a loopback address gets the login only
+after it has reported that it belongs to the login's cluster.
 """
 
 import fcntl
@@ -29,7 +29,8 @@ from registry.wire.saved_logins import VERSION, Login, LoginFile
 
 # Beyond this number of saved logins, the oldest is dropped.
 MAX_LOGINS = 100
-# The pause after a renewal that could not reach the issuer.
+# How long to pause after a login could not be renewed because the issuer was
+# unreachable.
 RETRY_S = 30.0
 LOCK_WAIT_S = 4 * provider.TIMEOUT_S
 
@@ -112,8 +113,8 @@ class LoginInUse:
         self._login, self._cluster_at = login, cluster_at
         self._lock = Lock()
         self._retry_s = -inf
-        # Called with the reason when the login expires, because a live view would not
-        # show that reason itself.
+        # Called with the reason when the login expires. Without this callback, a live
+        # view would not show that reason.
         self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
         # True once one of the login's addresses has led to a replica of another

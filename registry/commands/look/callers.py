@@ -49,10 +49,11 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     """Show the callers of a service, and what it calls.
 
     A caller is a program that has read, watched or picked the service in the last day,
-    at any replica. It is shown under the name that it gives itself. A caller that gives
-    no name is shown under the name of its token, or of the only service at its address,
-    or else under its address. The rates count the calls that callers have reported in
-    the last minute. In a terminal, `most often` says how most of the bad calls ended.
+    at any replica. It is shown under the name that it gives itself. If it gives no
+    name, the first of these that exists is shown: its token's name, the name of the
+    only service at its address, or its address. The rates count the calls that callers
+    have reported in the last minute. In a terminal, `most often` says how most of the
+    bad calls ended.
 
     \b
     Example:
@@ -65,9 +66,9 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # Print the state without the callers, as the table below lists them. In a pipe,
-    # also print the line with which earlier releases began their output, because
-    # scripts parse it. That line may say "up" for a degraded service.
+    # Print the state without the callers, because the table below lists them. In a
+    # pipe, also print the first line of earlier releases' output, because scripts parse
+    # that line. It may say "up" for a degraded service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
@@ -158,7 +159,7 @@ def _traffic_text(traffic: Traffic) -> str:
 
 
 def _notes(found: ServiceCallers) -> Iterator[str]:
-    """Yield notes on callers that the tables leave out, or that may be unknown."""
+    """Yield notes about callers that the tables omit, or the registry may not know."""
     for one in found.callers:
         if there := one.services_at_address:
             yield f"Services at {one.name}: {some_of(there, len(there))}."
@@ -188,9 +189,9 @@ def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
     ask for. The name is not shown as a problem until an instance is listed again. A
     service that is often empty needs `registry expect NAME 0` instead.
 
-    For a service that lists instances, it clears the lost instances and the crashes so
-    far. If the only problem left is a missing leader, it stops the service's elections
-    until an instance takes the lead again.
+    For a service that lists instances, the command clears the instances lost so far,
+    and the past crashes. If the only problem left is a missing leader, the command
+    stops the service's elections until an instance takes the lead again.
 
     If one NAME is refused, the others are still dismissed, and the exit code is 1.
 

@@ -127,7 +127,10 @@ def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str
 
 
 def caller_names(callers: Sequence[Caller], count: int) -> str:
-    """Name some callers. ``count`` also counts those that the token may not see."""
+    """Name some callers.
+
+    ``count`` is the total, including the callers that the token may not see.
+    """
     if not callers:
         return f"{count} that your token may not discover" if count else "none seen"
     names = ["the token " * (one.named_by == "token") + one.name for one in callers]
@@ -139,7 +142,7 @@ def caller_names(callers: Sequence[Caller], count: int) -> str:
 def say_problem(lines: Sequence[str], colour: str = "red", *, err: bool = True) -> None:
     """Print lines, the first in colour.
 
-    They go to stderr by default, so that they add no rows to a piped table.
+    The lines go to stderr by default, so that they add no rows to a piped table.
     """
     say(*lines[:1], err=err, colour=colour)
     say(*lines[1:], err=err)

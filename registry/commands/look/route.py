@@ -117,8 +117,8 @@ def _print(
 ) -> None:
     """Print rows.
 
-    In a terminal, the id moves behind the address. In a pipe, the columns keep their
-    order.
+    In a terminal, the id column moves to the right of the address. In a pipe, the
+    columns keep their order.
     """
     if not is_terminal():
         print_table(columns, rows)

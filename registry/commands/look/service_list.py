@@ -53,8 +53,8 @@ SERVICE_COLUMNS = ("service", "instances", "healthy")
 MAX_DESCRIBED = 10
 # A table with this many rows may scroll off the screen, so a summary line follows it.
 LONG_TABLE = 20
-# If there are problems and more healthy services than this, the healthy services are
-# only counted. Their rows would push the problems off the screen.
+# If any service has a problem, and more than this many are healthy, the healthy
+# services are only counted. Their rows would push the problems off the screen.
 MAX_HEALTHY_ROWS = 100
 
 
@@ -65,7 +65,7 @@ class _Problems:
     outages: OutageList
     # None if the replica has not sent the states.
     states: HealthList | None = None
-    # Why the outages could not be fetched; empty if they were.
+    # Why the outages could not be fetched; empty after a successful fetch.
     unknown: str = ""
     # The JSON bodies from which ``outages`` and ``states`` were parsed, by field name.
     sent: dict[str, object] = field(default_factory=dict)
@@ -189,7 +189,7 @@ def _show_states(
     listed: Sequence[ServiceCounts] | None, states: HealthList, outages: OutageList,
     limit: int, *, every: bool = False, wide: bool,
 ) -> None:  # fmt: skip
-    """Describe the first problems, and give each other service a row.
+    """Describe the first few problems, and print a row for every other service.
 
     ``listed`` is None if the token may not list all services.
     """
@@ -209,8 +209,8 @@ def _show_states(
         for one in states.described
         if one.service_name in counted or listed is None or one.health != "healthy"
     ]
-    # If the list of states was truncated, we cannot assume that a service that is
-    # missing from it is healthy.
+    # If the list of states was truncated, a service may be missing from that list
+    # without being healthy.
     rest = None if states.left_out else HealthState.HEALTHY
     rows += (_row(name, rest, one, None) for name, one in counted.items())
     table = [row for row in rows if row["service"] not in described]

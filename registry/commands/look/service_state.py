@@ -1,8 +1,8 @@
 """Finds out whether a service has an instance that can be called.
 
 `registry doctor` uses this module, and so do the commands that take instances off the
-list. These commands look at the service after their change has taken effect. If that
-request fails, the command has still succeeded, so it only tells the user that the state
+list. These commands look at the service after their change has taken effect. If the
+lookup fails, the command has still succeeded, so it only tells the user that the state
 is unknown.
 """
 
@@ -39,7 +39,7 @@ class ServiceState:
     # How many of the ejected instances have a breaker that an operator has forced open.
     # These never get calls. Other ejected instances can still get calls in panic mode.
     forced_open: int = 0
-    # The instance whose status changed last, if none is healthy.
+    # If no instance is healthy: the instance whose status changed most recently.
     latest: Found | None = None
     # The datacenter to which the service has failed over. ``healthy`` counts the
     # instances there.
@@ -84,7 +84,7 @@ class Impact:
     lost: tuple[Target, ...] = ()
     # The total number of such services, if ``lost`` lists only some.
     count: int = 0
-    # A message if the state could not be fetched, with the reason.
+    # If the services' state could not be fetched: a message that says why.
     unknown: str = ""
     # The services that can still be called.
     kept: tuple[str, ...] = ()
@@ -93,8 +93,8 @@ class Impact:
     # For each service in ``kept`` that has failed over: the datacenter that now takes
     # its calls.
     failed_over: Mapping[str, str] = field(default_factory=dict)
-    # Maps a service in ``lost`` to the failover service to which its policy now sends
-    # the calls.
+    # Maps a service in ``lost`` to the failover service that now takes its calls, as
+    # its policy says.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> Impact:

@@ -94,7 +94,8 @@ def services(
     """List the services, or the instances of one.
 
     A terminal shows the state of each service: down, degraded, healthy, idle or
-    dismissed. Problems come first, with the unknown names that callers ask for.
+    dismissed. Services with problems come first, and so do unknown names that callers
+    ask for.
 
     \b
     Examples:
@@ -263,7 +264,7 @@ def similar_names(urls: list[str], name: str) -> str:
     return ", ".join(map(plain, answer.nearest))
 
 
-# -- its history
+# -- a service's history
 
 
 @click.command()

@@ -41,7 +41,7 @@ from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHe
 from registry.wire.traffic import Traffic
 
 # If at least MIN_ALIKE services get the same problems within ALIKE_WITHIN_S, only the
-# first of them is described. The others are only named.
+# first of these services is described. The others are only named.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
 # The maximum number of likely causes to show. The causes that affect the most services
 # come first.
@@ -86,8 +86,8 @@ NO_HEADLINE = Headline()
 class Headlines:
     """Polls for a one-line summary of the services with problems.
 
-    Once a replica has refused a request, later polls skip that request, as repeating it
-    would fill the replica's log.
+    Once a replica has refused a request, later polls skip that request, because
+    repeating it would fill the replica's log.
     """
 
     def __init__(self, timeout_s: float) -> None:
@@ -143,7 +143,7 @@ def headline_of(state: ServiceHealth) -> str:
 
 
 def details_of(state: ServiceHealth) -> str:
-    """Return the problems, or else the last change, for one cell of a table."""
+    """Describe a service's problems for a table cell; if none, its last change."""
     parts = [
         state.summary if p.code == "too_few" else _joined(p.text, _cause(p.cause))
         for p in state.problems
@@ -211,8 +211,8 @@ def count_line(states: HealthList, health: HealthState) -> str:
 def _label(state: ServiceHealth) -> str:
     there = state.failed_over_to
     if not there:
-        # If the problem is that calls fail, say so, as all the service's instances may
-        # look healthy.
+        # If the problem is that calls fail, mention that, because all the service's
+        # instances may look healthy.
         calls_fail = bool(state.problems) and state.problems[0].code == "calls_fail"
         cause = " (calls fail or hang)" if calls_fail and is_terminal() else ""
         return state.service_name + cause
@@ -245,7 +245,7 @@ def say_causes(states: Sequence[ServiceHealth]) -> None:
 
 
 def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
-    """In a terminal, sort the services that are likely causes first.
+    """In a terminal, move the services that are likely causes to the front.
 
     A pipe keeps the original order.
     """
@@ -267,7 +267,7 @@ class Description(NamedTuple):
         with_advice: bool = False,
         already_shown: Container[tuple[str, str]] = (),
     ) -> list[str]:
-        """Describe the service, and name some others with the same problems."""
+        """Describe the service, and name some other services with the same problems."""
         lines = state_lines(
             self.state, with_advice=with_advice, already_shown=already_shown
         )
@@ -281,8 +281,9 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
     """Choose the services to describe, so that one cause cannot hide the others.
 
     Services with the same cause are merged only if they have the same owner and
-    runbook. If there are more than ``limit`` descriptions, one for each cause is chosen
-    first. Any remaining places go to the other owners of those causes' services.
+    runbook. If there are more than ``limit`` descriptions, first choose one description
+    for each cause. Then fill up to ``limit`` with descriptions that have the same
+    causes, but other owners.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())
@@ -302,9 +303,9 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
 
 
 def _incidents(states: Sequence[ServiceHealth]) -> dict[str, object]:
-    """Map each service's name to a key that identifies its incident.
+    """Map each service's name to a value that identifies its incident.
 
-    Services get the same key if they had the same trouble within one minute.
+    Services get the same value if the same problems began for them within one minute.
     """
     times = ((_began_s(one), one) for one in states)
     began: dict[object, float] = {}

@@ -67,8 +67,9 @@ def watch(name: str, command: str, url: str, output: str) -> None:
 
     The command runs until ctrl-C. With --output json, it prints a line for each change.
 
-    The COMMAND of --exec runs in a shell. If changes arrive while it runs, it then runs
-    once more for all of them. It does not inherit --url, --token-file or --ca-file.
+    The COMMAND of --exec runs in a shell. If changes arrive while COMMAND is running,
+    it runs once more afterwards, for all these changes together. COMMAND does not
+    inherit --url, --token-file or --ca-file.
 
     \b
     Examples:
@@ -85,8 +86,8 @@ def watch(name: str, command: str, url: str, output: str) -> None:
 
     own = own_replica.settings()
     tls = own_replica.tls_context(own, urls)
-    # Let the client library read the CA setting itself. Its error messages then include
-    # advice.
+    # Let the client library read the CA setting itself, so that the library's error
+    # messages include advice.
     if not own.tls.cert_file:
         tls = None
     try:

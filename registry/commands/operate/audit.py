@@ -68,7 +68,8 @@ def audit(url: str, output: str, **wanted: object) -> None:
 def _short_row(one: AuditRecord) -> tuple[str, ...]:
     """Make a row without a column for details.
 
-    Each detail fills a placeholder in the request's path, or else follows the path.
+    A detail replaces its placeholder in the request's path. Details without a
+    placeholder are shown after the path.
     """
     details = {name.removeprefix("of_"): text for name, text in one.details.items()}
     path = "/".join(

@@ -113,7 +113,7 @@ def add_authority() -> None:
     """Begin to replace the certificate authority (CA).
 
     Afterwards ca.pem holds the old and a new CA, and the new one signs. The old CA's
-    private key is not needed. If it is there, it is kept as old-ca.key.
+    private key is not needed. If that key is in the folder, it is kept as old-ca.key.
 
     \b
     Example:
@@ -133,8 +133,8 @@ def add_authority() -> None:
 def remove_old_authority() -> None:
     """Finish replacing the certificate authority (CA).
 
-    Only the CA of ca.key stays in ca.pem. Run this when all replicas use their renewed
-    certificates.
+    Afterwards, ca.pem holds only the CA whose private key is in ca.key. Run this when
+    all replicas use their renewed certificates.
 
     \b
     Example:
@@ -191,7 +191,7 @@ def _hosts(replicas: Iterable[str]) -> dict[str, str]:
 
 
 def _host(address: str) -> str:
-    """Return the host as certificates hold it: without port, zone or final dot."""
+    """Return a host for a certificate: without a port, IPv6 zone or final dot."""
     found = _ADDRESS.fullmatch(address)
     host = (found[1] if found else address).strip("[]").removesuffix(".")
     if not is_wildcard(host):

@@ -105,7 +105,7 @@ def show(config_file: Path | None, output: str) -> None:
     if output == "json":
         print_json({n: {"value": v, "source": s} for n, v, s in rows})
     else:
-        # Show booleans as true and false, like the file, and not as yes and no.
+        # Show booleans as in the configuration file: true and false, not yes and no.
         written = [
             (n, str(v).lower() if isinstance(v, bool) else v, s) for n, v, s in rows
         ]

@@ -1,4 +1,4 @@
-"""`registry keygen`: makes the shared key of a cluster's members."""
+"""`registry keygen`: makes the Raft key, which a cluster's members share."""
 
 import os
 import sys
@@ -57,8 +57,8 @@ def keygen(file: Path | None, raft_key_file: Path | None) -> None:
         click.echo(line, nl=False)
         return
     try:
-        # Never overwrite a key: members with different keys cannot connect to each
-        # other.
+        # Never overwrite a Raft key: members with different Raft keys cannot connect to
+        # each other.
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             with os.fdopen(descriptor, "w") as out:

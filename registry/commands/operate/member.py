@@ -30,9 +30,9 @@ from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdd
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
 POLL_S = 0.5
-# Stop waiting once the joining replica has had another cluster's data for this long. We
-# do not stop at once, as an operator may just have restarted the replica with an empty
-# directory.
+# If the joining replica has another cluster's data, keep waiting only for this long. We
+# do not give up at once, because an operator may have just restarted the replica with
+# an empty directory.
 OTHER_CLUSTER_GRACE_S = 3.0
 
 
@@ -112,7 +112,7 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     """Let the replica NODE_ID join the cluster.
 
     The replica must be running. Its SERVICE_REGISTRY_PEERS must list the 3, 5 or 7
-    members that the cluster will have in the end. For d, which joins a, b and c:
+    members that the cluster will have in the end. For example, if d joins a, b and c:
 
     \b
       to replace c:
@@ -146,7 +146,7 @@ def _remind_of_peers() -> None:
 
 
 def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
-    """Add a member. With ``wait_s``, raise Unavailable unless it votes in time."""
+    """Add a member. With ``wait_s``, raise Unavailable unless it is a voter in time."""
     answer = ask(urls, "PUT", _path(node_id), has="members")
     if wait_s:
         with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):
@@ -173,7 +173,7 @@ def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
 def _wait_until_it_votes(
     urls: list[str], node_id: str, answer: JsonAnswer, wait_s: float
 ) -> JsonAnswer:
-    """Poll until the member votes, the deadline passes, or it cannot ever join."""
+    """Poll until the member is a voter, the deadline passes, or it can never join."""
     now_s = time.monotonic()
     ends_s, give_up_s = now_s + wait_s, now_s + OTHER_CLUSTER_GRACE_S
     while node_id in answer.read(Roster).joining and now_s < min(ends_s, give_up_s):
@@ -236,8 +236,8 @@ def set_members(
 
     First start the new replicas, as for `registry member add`. They are added one by
     one. Other members are removed only with --remove, and you should stop them first. A
-    voter is removed only when all of NODE_IDS vote. If the command is interrupted, run
-    it again. NODE_IDS may also be the value of SERVICE_REGISTRY_PEERS.
+    voter is removed only when all of NODE_IDS are voters. If the command is
+    interrupted, run it again. NODE_IDS may also be the value of SERVICE_REGISTRY_PEERS.
 
     \b
     Examples:
@@ -310,7 +310,7 @@ def _staying(cluster: Cluster, wanted: Sequence[str], urls: Sequence[str]) -> st
 def _remove(
     urls: list[str], node_id: str, roster: Roster, wanted: Sequence[str]
 ) -> JsonAnswer:
-    """Remove a member. A voter is removed only once all wanted members vote."""
+    """Remove a member. A voter is removed only once all wanted members are voters."""
     awaited = [one for one in roster.joining if one in wanted]
     if awaited and node_id not in roster.joining:
         text = (

@@ -62,7 +62,7 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path that is refused if a shell variable seems unset, or a volume missing."""
+    """A path that is refused if it suggests an unset variable or a missing volume."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -247,7 +247,7 @@ def compare(first: Path, second: Path, output: str) -> None:
 
 
 def _brief(found: object) -> object:
-    """Return a table cell: a text or a number as it is, and "set" for a policy."""
+    """Return a table cell: texts and numbers unchanged, and "set" for a policy."""
     return found if found is None or isinstance(found, str | int) else "set"
 
 
@@ -255,8 +255,8 @@ def _choose_newest(directory: Path, command: str) -> Newest:
     """Choose the newest snapshot in a directory.
 
     If the files do not show which is the newest, raise CommandFailed with the
-    candidates. ``command`` is then shown for each candidate, with the candidate's path
-    in place of the braces.
+    candidates. The error shows ``command`` once for each candidate, with ``{}``
+    replaced by the candidate's path.
     """
     from registry.replication import backups
 
@@ -284,7 +284,7 @@ def _choose_newest(directory: Path, command: str) -> Newest:
 
 
 def _with_older_file_hint(error: Exception, chosen: Newest | None) -> CommandFailed:
-    """Make the error for a damaged snapshot, with a hint to the next older file."""
+    """Make the error for a damaged snapshot, and suggest the next older file."""
     from registry.replication.snapshot_files import FileNewer
 
     failed = CommandFailed(str(error))
@@ -400,7 +400,8 @@ def save(
     An existing file is replaced. But if that file has later writes or is from another
     cluster, it is kept under a second name.
 
-    If the replicas are newer than this command, it may verify only the checksums.
+    If the replicas are newer than this command, the command may be able to verify only
+    the checksums.
 
     \b
     Examples:
@@ -479,7 +480,7 @@ def _replace(path: Path, _: Path, summary: Summary) -> Path:
 
 
 def _check_not_empty(directory: Path, *, not_first: bool) -> None:
-    """Warn of an empty directory, or refuse it: its volume may not be mounted."""
+    """Warn of an empty directory, or refuse it: its volume may be unmounted."""
     from registry.replication import backups
 
     if not backups.names_in(directory):
@@ -493,8 +494,8 @@ def _check_not_empty(directory: Path, *, not_first: bool) -> None:
 def _ended_by_signals() -> Iterator[None]:
     """Turn signals into an exception, so that unfinished files are removed.
 
-    Without a handler, PID 1 in a container would also ignore SIGTERM, and get SIGKILL
-    later.
+    The handler is also needed if we run as PID 1 in a container. PID 1 ignores SIGTERM
+    by default, and would get SIGKILL later.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
@@ -549,7 +550,7 @@ def _pieces(response: http.client.HTTPResponse) -> Iterator[bytes]:
 
 
 def _confirm(urls: list[str]) -> None:
-    """Tell a replica that the backup was verified, so that its metrics count it.
+    """Tell a replica to count the backup in its metrics, now that it is verified.
 
     An older replica lacks this route, and counts a backup as soon as it has sent the
     snapshot.
@@ -571,14 +572,14 @@ def _save_details(file: Path, pruned: Pruned | None) -> dict[str, object]:
         details["kept_of_other_clusters"] = pruned.others
         details["removed"] = list(pruned.removed)
         details["damaged"] = sorted(pruned.damaged)
-        # Files that may hold data that this cluster has lost: see `_print_pruned`.
+        # These files may hold data that this cluster has lost: see `_print_pruned`.
         details["later_writes"] = pruned.lost or None
         details["former_cluster"] = pruned.former or None
     return details
 
 
 def _print_pruned(pruned: Pruned, summary: Summary) -> None:
-    """Print which files were removed and kept, and which were not fully checked."""
+    """Print which files were removed, kept, or not fully checked."""
     kept = f"kept {pruned.own} of this cluster"
     if pruned.other_clusters == 1 and not pruned.lost:
         kept += f", and {pruned.others} of another one"

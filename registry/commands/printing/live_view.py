@@ -53,7 +53,7 @@ def fitted_table(
     *,
     optional: Sequence[str],
 ) -> Table:
-    """Make a table. While it is too wide, drop the next column of ``optional``."""
+    """Make a table. Drop the ``optional`` columns, in order, until the table fits."""
     texts = [columns, *map(texts_of, rows)]
     kept = list(range(len(columns)))
     for name in optional:

@@ -22,7 +22,8 @@ from registry.support.names.addresses import host_port
 from registry.support.wording.visible import visible, visible_json
 
 INDENT = 2
-# Matches a suggested command without backticks, which extends to the end of the line.
+# Matches a suggested command that has no backticks. Such a command extends to the end
+# of the line.
 _COMMAND = r"(?:(?:^|(?<=: ))(?:registry|pip)|make run) .*"
 _PIECE = re.compile(rf"( *)({_COMMAND}|(?:`[^`]*`|[^ ])+)")
 
@@ -66,8 +67,8 @@ def note(*lines: str) -> None:
 def wrapped(line: str, width: int) -> list[str]:
     """Break a line between words; the lines after the first are indented.
 
-    Ids, addresses and times stay whole, so that they can be copied. So do commands:
-    with a line break inside, a pasted command would run too early. A piece that is
+    Ids, addresses and times stay whole, so that they can be copied. Commands stay whole
+    too, because a pasted command with a line break would run too early. A piece that is
     wider than the terminal gets a line of its own, which the terminal wraps.
     """
     from rich.cells import cell_len  # Imported here, as scripts do not need it.
@@ -181,7 +182,7 @@ def address_of(one: _Addressed) -> str:
 def plain(value: object) -> str:
     """Render a value as one line."""
     # This truth test also catches msgspec's UNSET, so we need not import msgspec. Some
-    # commands do not need it otherwise.
+    # commands have no other use for msgspec.
     if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):

@@ -34,8 +34,8 @@ INDENT = 2
 # The minimum width for a column of sentences. If less width is left, that column moves
 # to a line of its own.
 MIN_SENTENCE = 24
-# If only a few rows (at most one in this many) make the table too wide, the table keeps
-# its layout. In those rows, the cells after the wide cell move to the next line.
+# The table keeps its layout if at most one row in ROWS_PER_WIDE_ONE is too wide. In a
+# row that is too wide, the cells after the wide cell move to the next line.
 ROWS_PER_WIDE_ONE = 4
 STATUS_STYLES = {
     "healthy": "green",
@@ -229,7 +229,7 @@ def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
 
 
 def _places(widths: Sequence[int], width: int) -> list[_Place]:
-    """Put as many columns into each line as fit."""
+    """Assign the columns to lines, filling each line before starting the next."""
     places: list[_Place] = []
     line = start = 0
     for own in widths:

@@ -113,7 +113,8 @@ def bench(
 
     It simulates instances, and adds more in steps until the cluster misses a limit. It
     also stops if the cluster is overloaded, and it removes its instances at the end.
-    Exit codes: 0 a size has passed, 1 none has, 3 no verdict.
+    The exit code is 0 if at least one step has passed, 1 if none has, and 3 if the test
+    was inconclusive.
 
     \b
     Examples:

@@ -21,7 +21,7 @@ from registry.support.names.prefix_patterns import matches_tree
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Access, Cluster
 
-# The exit code of a test that could not reach a verdict.
+# The exit code of a test whose result is inconclusive.
 INCONCLUSIVE = Unavailable.exit_code
 NOT_CLEAN = "Some test instances could not be removed. They expire without an alert."
 # From this version on, the guard against mass expiry does not count test instances.

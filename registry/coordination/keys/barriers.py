@@ -13,9 +13,10 @@ from contextlib import suppress
 from registry.ports import Consensus
 from registry.replication.shared import Shared
 
-# A barrier is delayed to gather readers only if at least this many were waiting.
+# A barrier is delayed to gather more readers, but only if at least this many readers
+# were waiting.
 CROWD = 8
-# That delay ends when this share of the readers of the last barrier has joined again.
+# The delay ends when this fraction of the last barrier's readers is waiting again.
 ENOUGH_SHARE = 0.9
 # If too few readers join, the delay lasts as long as the last barrier took, but stays
 # within these bounds.
@@ -32,7 +33,8 @@ class SharedBarriers:
         self._consensus = consensus
         self._next: Shared[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        # The number of readers that wait for the next barrier, and for any barrier.
+        # ``_joined`` counts the readers that wait for the next barrier, and
+        # ``_waiting`` counts those that wait for any barrier.
         self._joined = self._waiting = 0
         # ``_crowd`` is how many readers were waiting when the last barrier ended, and
         # ``_took_s`` is how long that barrier took.

@@ -1,8 +1,8 @@
 """Presents the keys as folders, for browsing. It never reveals a value.
 
 A listing skips the contents of each folder, and all keys that the reader may not see.
-So its cost depends on the size of the page, not on the size of the store. Only
-computing a folder's size has to visit each key.
+So its cost depends on the number of entries returned, not on the size of the store.
+Only computing a folder's size has to visit each key.
 """
 
 from collections.abc import Iterable, Iterator
@@ -36,7 +36,7 @@ class Folders:
     """The keys that one reader may see. The store may change between two calls."""
 
     def __init__(self, keys: KeysMachine, patterns: Iterable[str], lane: Lane) -> None:
-        """``patterns`` are keys, and prefixes that end in a star."""
+        """Each of ``patterns`` is a key, or a prefix followed by a star."""
         self._keys = keys
         self._lane = lane
         # Sorted. No scope contains another scope.
@@ -54,7 +54,7 @@ class Folders:
     def entries(self, prefix: str, after: str) -> Iterator[Pair | str]:
         """Yield the keys and folders directly below a prefix.
 
-        ``after`` is the last key or folder of the previous page.
+        ``after`` is the last key or folder that the previous response listed.
         """
         start = after and after + (_BEHIND_TREE if _folder(after, prefix) else _NEXT)
         for scope in self._within(prefix):
@@ -83,7 +83,7 @@ class Folders:
         return total
 
     def _within(self, prefix: str) -> list[_Scope]:
-        """Return the parts of the tree below a prefix that the reader may see."""
+        """Return the reader's visible parts of the tree below ``prefix``."""
         if any(not one.is_single and one.covers(prefix) for one in self._scopes):
             return [_Scope(prefix, is_single=False)]
         return [one for one in self._scopes if one.stem.startswith(prefix)]

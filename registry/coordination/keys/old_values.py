@@ -1,4 +1,4 @@
-"""Limits the memory of replaced values that slow responses still refer to.
+"""Limits the memory that slow responses use by holding on to replaced values.
 
 A large response shows the keys as of one moment, and keeps their values in memory until
 its client has read them. When a value is replaced or deleted, its size is counted if a

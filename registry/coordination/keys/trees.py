@@ -25,13 +25,13 @@ from registry.state.keys.store import Store
 # The memory limit for all copies of trees, and for the responses rendered from them. An
 # outdated copy still counts while it is in use.
 MAX_BYTES = 64 * MIB
-# When a copy and its rendered responses grow beyond this size, new readers get a new
-# copy.
+# When a copy of a tree and its rendered responses grow beyond this size, new readers
+# get a new copy.
 MAX_TREE_BYTES = MAX_BYTES // 4
 # A tree up to this size is never refused, and is copied without first yielding to the
 # event loop.
 SMALL_BYTES = 256 * KIB
-# The approximate memory of a copy: this much per key, and this much fixed overhead.
+# A copy of a tree takes about KEY_BYTES of memory per key, plus a fixed TREE_BYTES.
 KEY_BYTES, TREE_BYTES = 8, 4 * KIB
 SCANNED_AT_ONCE = 2_000
 
@@ -45,10 +45,10 @@ class Tree:
         self.prefix = prefix
         self.pairs = list(store.walk(prefix))
         self.size_bytes = KEY_BYTES * len(self.pairs)
-        # Done once the copy is outdated.
+        # This future is done once the copy of the tree is outdated.
         self.change = change
-        # The log position of the latest write or deletion in the tree. Valid once
-        # ``is_scanned`` is true.
+        # The log position of the latest write or deletion in the tree. The value is
+        # valid once ``is_scanned`` is true.
         self.newest_at = 0
         self.is_scanned = False
         self._highest = chain(_highest(self.pairs), store.stamps_within(prefix))
@@ -113,10 +113,10 @@ class Trees:
                 self.grow(tree, 0)
                 async for _ in self._lane.paced(tree.scan()):
                     pass
-        # If the tree changed meanwhile, the positions at which the store recorded
-        # deletions may be newer than this copy. Then return the position that the whole
-        # store had before the scan. It is at least the copy's true position, and is
-        # lower than the position of the next change.
+        # If the tree changed during the scan, the store may have recorded deletions
+        # that are newer than this copy of the tree. In that case, return ``began_at``,
+        # the whole store's log position before the scan. That position is at least the
+        # copy's true position, and lower than the position of the next change.
         return tree, began_at if tree.change.done() else self.position(tree)
 
     @contextmanager
@@ -137,7 +137,8 @@ class Trees:
         self._cache.resize(tree, tree.size_bytes)
         if tree.size_bytes > MAX_TREE_BYTES:
             self._retire(tree)
-        # The cache may exceed its limit by one unused tree, which it does not evict.
+        # The cache may exceed its limit by the size of one unused tree, because it does
+        # not evict that tree.
         is_full = self._cache.size > MAX_BYTES + MAX_TREE_BYTES
         if tree.size_bytes > SMALL_BYTES and (
             is_full or not self._cache.has_room_for(tree.size_bytes)

@@ -1,4 +1,4 @@
-"""Measures how full the key store is, for metrics, `GET /cluster` and the doctor."""
+"""Measures how full the key-value store is: for metrics, `/cluster` and the doctor."""
 
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session
@@ -6,7 +6,7 @@ from registry.wire.cluster import KeyUsage
 
 
 class KeyMeter(KeysListener):
-    """Tracks the sessions that can never end, to avoid scanning all sessions."""
+    """Tracks the sessions that never expire, so that nothing must scan all sessions."""
 
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys

@@ -13,8 +13,8 @@ from sortedcontainers import SortedSet
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.store import common_prefix
 
-# How often to check that this replica is in contact with the leader, while reads that
-# do not accept stale data are waiting.
+# How often to check that this replica is in contact with the leader. The check runs
+# while any waiting read refuses stale data.
 CHECK_LEADER_EACH_S = 0.2
 
 
@@ -36,7 +36,7 @@ class KeyWatches(KeysListener):
     """Invariant: ``_prefixes`` has the prefix of each tree in ``_changes``."""
 
     def __init__(self, keys: KeysMachine, is_fresh: Callable[[], bool]) -> None:
-        """``is_fresh`` is True if this replica has a leader and does not lag."""
+        """``is_fresh()`` returns True if this replica has a leader and does not lag."""
         self._is_fresh = is_fresh
         self._changes: dict[Subject, asyncio.Future[None]] = {}
         self._prefixes: SortedSet[str] = SortedSet()
@@ -55,9 +55,9 @@ class KeyWatches(KeysListener):
         return change
 
     def wake_when_partitioned(self) -> None:
-        """Wake all waiting reads once, if this replica loses touch with its leader.
+        """Wake all waiting reads once, if this replica loses contact with the leader.
 
-        The reads then fail. That error is the only way for a lock holder to learn that
+        The reads then fail. This error is the only way for a lock holder to learn that
         its replica is partitioned.
         """
         if self._leader_check is None:

@@ -2,8 +2,8 @@
 
 Key writes wait in queues that are limited by bytes, so a heartbeat or renewal never
 waits behind more than one large value per replica. Small key writes have their own
-queue, so they do not wait behind many large values either, and large writes cannot
-crowd them out.
+queue, so they never wait behind many large values, and large writes cannot crowd them
+out.
 """
 
 import secrets
@@ -48,17 +48,17 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.records import Session, Terms
 from registry.state.keys.transactions import Report
 
-# A replica has one queue for small key writes, and one for large ones. Each queue has a
-# byte limit for the writes that are in flight to the log, and one for the writes that
-# wait.
+# A replica has one queue for small key writes, and one for large ones. Each queue has
+# two byte limits: for the writes that are in flight to the log, and for the writes that
+# are still waiting.
 SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
 LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
 # A write uses the queue for small writes if its data, plus ``TOUCHED_KEY_BYTES`` for
 # each key that it touches, is at most this size.
 SMALL_WRITE_BYTES = 16 * KIB
 # The queue adds COMMAND_BYTES to the size of each command, and TOUCHED_KEY_BYTES for
-# each key that the command touches through a tree or a session. That limits how long a
-# log entry takes to apply.
+# each key that the command touches through a tree or a session. Counting these extra
+# bytes limits how long a log entry takes to apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # Give up deleting a large tree after this many partial deletions: other clients may
 # refill the tree as fast as it is deleted.
@@ -93,7 +93,7 @@ class KeyWrites(KeysListener):
         # Maps the random id (ticket) of each transaction in flight to its results. The
         # value is None until the transaction is applied.
         self._reports: dict[bytes, Report | None] = {}
-        # How many sessions clients have destroyed through this replica.
+        # The number of sessions that clients have destroyed through this replica.
         self.destroyed = 0
         context.keys.listen(self)
 
@@ -107,7 +107,7 @@ class KeyWrites(KeysListener):
     async def write(
         self, operation: Operation, client: str, deadline_s: float, user: str = ""
     ) -> Code:
-        """Carry out one operation. Return OK, or the code of its failed condition."""
+        """Carry out one operation. Return OK, or a code if its condition is not met."""
         command = Transact(
             operations=(operation,), client=client, room_pct=self._keys.room_pct
         )
@@ -156,8 +156,8 @@ class KeyWrites(KeysListener):
                     return
                 self.within_limits(await self._transact(some, deadline_s(), _REMOVALS))
                 has_begun = True
-        # NotReplicated tells the client that nothing has changed, which is untrue once
-        # some keys are deleted.
+        # NotReplicated tells the client that nothing has changed. That is untrue if
+        # some keys have been deleted already.
         except NotReplicated as error:
             if not has_begun:
                 raise
@@ -218,7 +218,10 @@ class KeyWrites(KeysListener):
         self.destroyed += existed
 
     def within_limits(self, code: Code) -> Code:
-        """Raise the error that a code stands for, if any; else return the code."""
+        """Raise the error that a result code stands for.
+
+        If it has none, return the code.
+        """
         if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
         return code
@@ -245,7 +248,7 @@ class KeyWrites(KeysListener):
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
                 # The store allows extra space for locks, and any user can fill that
-                # space. So add the quota's reserve on top of it.
+                # space. So add the quota's reserve on top of the space for locks.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
@@ -291,7 +294,7 @@ class KeyWrites(KeysListener):
 class _Queue:
     """A queue for small or for large writes.
 
-    When it is full, it refuses the writes of the user that takes up most of it.
+    A full queue refuses the writes of the user that takes up the most space in it.
     """
 
     def __init__(
@@ -300,8 +303,8 @@ class _Queue:
         self._limit = under_way_bytes + waiting_bytes
         self._held: Holdings[object] = Holdings()
         # Normally a write is refused because ``_held`` has reached ``_limit``. The
-        # WriteQueue has a higher limit, and reaches it only if it still holds writes
-        # whose clients have disconnected.
+        # WriteQueue has a higher limit, which is reached only if the queue still holds
+        # writes of clients that have disconnected.
         self._queue = WriteQueue(
             context.clock,
             context.proposals.has_leader,

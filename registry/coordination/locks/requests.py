@@ -46,8 +46,8 @@ from registry.state.locks.limits import MAX_TTL_S, elected_service
 from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
-# An instance that a rollback has taken off the list waits this long before it takes the
-# lead of its service, so that other candidates can win first.
+# If a rollback has unlisted an instance, the instance waits this long before it tries
+# to become its service's leader. Other candidates can then win first.
 HEAD_START_S = 0.5
 
 # Why the last holder lost a lock. In messages, each text follows "the lock" or "the
@@ -73,7 +73,7 @@ class Contender:
 
     @property
     def owner(self) -> str:
-        """The token's name, joined with the id, so that two tokens' ids never clash."""
+        """The token's name plus the id, so ids of different tokens never clash."""
         return f"{self.client}/{self.id}"
 
 
@@ -95,8 +95,8 @@ class Locks:
         has_leader = context.proposals.has_leader
         queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
         self._queued = CommandGroups(context.proposals, queue)
-        # The locks that this replica is proposing to take. Other requests for the same
-        # lock wait for its event.
+        # Maps each lock that this replica is proposing to take to an event. Other
+        # requests for the same lock wait for that event.
         self._taking: dict[str, asyncio.Event] = {}
 
     def describe(self, name: str) -> Lock:
@@ -123,7 +123,7 @@ class Locks:
         permit: Callable[[], object] = _never,
         user: str = "",
     ) -> Lock:
-        """Take a lock, or renew it if the contender holds it. Fail if it is taken.
+        """Take a lock, or renew the contender's own. Fail if another client holds it.
 
         For an election, ``service_id`` is required, and ``permissions`` are those of
         the client's token, as for a registration. ``holder`` may then be empty, and
@@ -181,7 +181,8 @@ class Locks:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
-            # The lock may be free, if this replica has not applied its release yet.
+            # The lock may actually be free: this replica may not have applied the
+            # release yet.
             else:
                 await self._barriers.barrier(deadline_s)
             is_current = True
@@ -246,8 +247,9 @@ class Locks:
     def _obstacle(self, command: TakeLock, holder: str) -> Code | None:
         """Return why the lock cannot be taken now, or None if it can.
 
-        A request with the same id but a different holder comes from another process, so
-        it does not count as a retry.
+        A request may have the contender id of the lock's owner, but a different
+        ``holder`` name. It then comes from another process, and does not count as a
+        retry.
         """
         held = self._locks.store.sessions.get(command.session_id)
         is_own = held is not None and held.terms.owner == command.terms.owner

@@ -146,9 +146,9 @@ def can_dismiss(verdict: ServiceVerdict) -> bool:
 def ends_elections(verdict: ServiceVerdict) -> bool:
     """True if a missing leader is the only problem that a dismissal could end.
 
-    When a service loses its leader, it has two problems: a lost instance and a missing
-    leader. Dismissing the first must not dismiss the second: the operator must still be
-    paged if no other instance becomes the leader.
+    When a service's leader dies, the service has two problems: a lost instance and a
+    missing leader. Dismissing the lost instance must not dismiss the missing leader:
+    the operator must still be paged if no other instance becomes the leader.
     """
     is_listed = bool(verdict.tally.listed or verdict.tally.cut_off)
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)
@@ -160,7 +160,7 @@ def _has_setbacks(verdict: ServiceVerdict) -> bool:
 
 
 def link_in(runbook: str) -> str | None:
-    """Return the runbook text if it is a link that is safe to follow, else None."""
+    """Return the runbook text if it is a URL that is safe to open, else None."""
     text = runbook.strip()
     return text if _LINK.fullmatch(text) and text.isprintable() else None
 

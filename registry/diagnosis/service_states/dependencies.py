@@ -65,8 +65,8 @@ from registry.wire.traffic import CallerWithoutPolicies, Protocol
 
 MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
-# A name that callers look up, but that no service has, is shown for this long after its
-# last lookup.
+# If callers look up a name that no service has, the name is shown for this long after
+# its last lookup.
 UNKNOWN_FOR_MS = 3_600_000
 # A caller that is silent for this long counts as stopped. Even for a busy caller, the
 # stored time of its last lookup can be 23 s old.
@@ -74,8 +74,8 @@ STOPPED_AFTER_MS = 60_000
 # A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-# The kind of cause for each problem that is not caused by an instance. An outage with
-# such a problem shows the problem's text as its cause.
+# Maps a problem to its kind of cause, for the problems that no instance causes. If an
+# outage has such a problem, the problem's text is shown as the outage's cause.
 _KINDS = {
     ProblemCode.UNROUTED: CauseKind.POLICY,
     ProblemCode.CALLS_FAIL: CauseKind.CALLS,
@@ -100,7 +100,7 @@ class Dependencies:
         self._sees = sees
 
     async def outages(self, limit: int) -> OutageList:
-        """Return the services that are down, and looked-up names that do not exist."""
+        """Return the services that are down, and unknown names that callers ask for."""
         catalog, lane = self._catalog, self._lane
         found = await down_of(self._context, self._versions, self._sees)
         down = [self._down(one) async for one in lane.paced(found[:limit])]
@@ -138,7 +138,7 @@ class Dependencies:
         )
 
     def policy_failover(self, name: str) -> str:
-        """Return the service to which the policy fails over ordinary calls, or ''."""
+        """Return the failover service that takes a service's usual calls, or ''."""
         other = reach_of(self._catalog, name).taken_by
         return other if other != name and self._sees(other) else ""
 
@@ -162,7 +162,7 @@ class Dependencies:
     async def without_policies(
         self, name: str
     ) -> tuple[list[CallerWithoutPolicies], int]:
-        """Return a few active callers that ignore policies, and how many there are."""
+        """Return a few active callers that ignore policies, and their total number."""
         now_ms, callers = self._now_ms, self._catalog.callers
         found: set[tuple[Protocol, str]] = set()
         named = []
@@ -204,9 +204,9 @@ class Dependencies:
         return None
 
     def affected(self, verdict: ServiceVerdict) -> tuple[list[Caller], int]:
-        """Return the first few callers of a service with problems, and their total.
+        """Return the first few callers of a troubled service, and their total number.
 
-        If its calls fail, the callers with the most errors come first.
+        If calls to the service fail, the callers with the most errors come first.
         """
         name = verdict.name
         if not verdict.problems:
@@ -238,7 +238,7 @@ class Dependencies:
             return 0  # Only that datacenter knows whether the service exists.
         callers = self._of(name)
         # The policy sends this name's calls to a failover service. So count only the
-        # callers that ignore policies, as only they get no instance.
+        # callers that ignore policies, because all other callers get an instance.
         if self.policy_failover(name):
             callers = [
                 c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
@@ -248,7 +248,10 @@ class Dependencies:
         return at_ms if is_shown else 0
 
     def _seen_ms(self, one: Dependency) -> int:
-        """Return the last lookup's time, capped at now: a clock may have been ahead."""
+        """Return the time of the last lookup, but no time in the future.
+
+        A clock may have been ahead when the lookup was recorded.
+        """
         return min(self._now_ms, self._catalog.callers.seen_ms(one))
 
     def _down(self, verdict: ServiceVerdict) -> DownService | None:

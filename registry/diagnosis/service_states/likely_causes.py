@@ -9,8 +9,8 @@ rules hold:
 2. The explanation has enough bad calls, since each request that fails because of a
    dependency has made at least one bad call. This rule finds the origin even if the
    services call each other in a cycle. But behind a cache, a few bad calls can fail
-   many requests. So a few bad calls are enough if they are most of the calls to that
-   dependency, and no further dependency explains them.
+   many requests. So a few bad calls are also enough if they are most of the calls to
+   that dependency, and no further dependency explains them.
 3. Slow calls explain a symptom only if the symptom's calls take long, too.
 4. Nothing suggests that the calling service itself is at fault. The calling service is
    probably at fault if none of its dependencies work for it, while the suspected
@@ -21,8 +21,9 @@ exception. Suppose that A calls B, and B would be the cause. If B works for its 
 callers, and nearly all of A's errors come from one version of A, then that version of A
 is the cause.
 
-A slow service is explained by a dependency that has also become slow, and for which the
-service waits most of the time. The cause is the last service in that chain.
+A dependency explains why a service is slow if the dependency has also become slow, and
+the service spends most of its time waiting for it. The cause is the last service in
+that chain.
 """
 
 from collections.abc import Iterable, Iterator
@@ -50,29 +51,31 @@ from registry.wire.states import HealthState, LikelyCause, ProblemCode
 from registry.wire.times import time_of
 
 # Bad calls explain a symptom only if they begin at most EARLIER_MS before it, or
-# LATER_MS after it (rule 1 above). They can begin earlier because connection pools and
-# caches delay the symptom. They can seem to begin later because a call with a longer
-# timeout is reported later.
+# LATER_MS after it (rule 1 above). The bad calls can begin earlier because connection
+# pools and caches delay the symptom. They can seem to begin later because a call with a
+# longer timeout is reported later.
 EARLIER_MS, LATER_MS = 120_000, 75_000
-# All explanations of a symptom together must cover at least EXPLAINED_SHARE of its bad
-# calls, and each single explanation at least PART_SHARE (rule 2 above).
+# Together, the explanations of a symptom must cover at least EXPLAINED_SHARE of the
+# symptom's bad calls. Each explanation must cover at least PART_SHARE (rule 2 above).
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
 # If the start times are unknown, an explanation may have at most MAX_TRIES times as
-# many bad calls as its symptom, which allows for retries.
+# many bad calls as its symptom. This factor allows for retries.
 MAX_TRIES = 4
 # A symptom needs MIN_BAD bad calls. Fewer bad calls are enough only if they make up at
 # least MOST_SHARE of all calls.
 MIN_BAD, MOST_SHARE = 10, 0.5
-# If a service's callers send no reports, the service has no symptom. Its own failing
-# calls to other services are then used as the symptom, for this long after they began.
+# If a service's callers send no reports, the service has no symptom. The service's
+# failing calls to other services are then used as the symptom, but only for this long
+# after those calls began to fail.
 UNREPORTED_MS = 1_800_000
-# A version is blamed only if it has at least this share of its service's errors.
+# A version is blamed only if it accounts for at least this share of its service's
+# errors.
 VERSION_SHARE = 0.9
-# Limits of one search: symptoms tried, services visited, dependencies per service.
+# For one search, the maximum number of symptoms to try, of services to visit, and of
+# dependencies to follow from each service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
-# MAX_COMPARED is the most callers or dependencies that are checked for working calls
-# (rule 4 above). MAX_NAMED is the most services in the middle of a chain that a message
-# names.
+# At most MAX_COMPARED callers or dependencies are checked for working calls (rule 4
+# above). A message names at most MAX_NAMED services from the middle of a chain.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
@@ -80,7 +83,7 @@ SLOW = "is probably slow"
 
 
 class _Step(NamedTuple):
-    """One link in a chain from the affected service: the bad calls to ``service``."""
+    """One step in a chain of dependencies: the bad calls to ``service``."""
 
     service: str
     calls: BadCalls
@@ -137,7 +140,8 @@ class LikelyCauses:
     def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
         """Yield a few groups of bad calls to the service, one for each start time.
 
-        There can be several, as one caller may have failed long before the others.
+        There can be several start times, because one caller's calls may have begun to
+        fail long before those of other callers.
         """
         onsets: list[BadCalls] = []
         for one in self._incoming(verdict.name):
@@ -165,7 +169,11 @@ class LikelyCauses:
         return filter(None, both)
 
     def _bad_calls_to(self, service: str) -> list[BadCalls]:
-        """Return each caller's bad calls: failed before slow, then largest first."""
+        """Return each caller's bad calls to a service.
+
+        Failed calls come before slow calls. Within each kind, the largest group comes
+        first.
+        """
         keys = self._traffic.callers_of(service)[:MAX_DEPENDENCIES]
         found = chain(*map(self._bad_calls, keys))
         return sorted(found, key=lambda one: (one.are_slow, -one.bad))
@@ -254,7 +262,7 @@ class LikelyCauses:
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
     def _serves_others(self, step: _Step, caller: str) -> bool:
-        """True if at least half of a service's other callers clearly succeed."""
+        """True if calls clearly work for at least half of a service's other callers."""
         (service, calls, _), traffic = step, self._traffic
         keys = [k for k in traffic.callers_of(service)[:MAX_COMPARED] if k[2] != caller]
         working = [key for key in keys if traffic.works(key, calls.since_ms)]

@@ -11,18 +11,20 @@ from registry.support.wording.enumerations import listed
 from registry.wire.times import time_of
 
 # A change counts if it happened at most BEFORE_MS before the first failures, or at most
-# AFTER_MS after them. The loss of an instance counts up to NOTICED_MS after them,
-# because it is noticed only when the lease expires.
+# AFTER_MS after them. The loss of an instance counts even if it was recorded up to
+# NOTICED_MS after the first failures, because a loss is noticed only when the lease
+# expires.
 BEFORE_MS, AFTER_MS, NOTICED_MS = 600_000, 15_000, 120_000
-# A policy that is set within this time after the first instance registered counts as
-# initial setup, and not as a change.
+# If a policy is set within this time after the service's first instance registered, it
+# counts as initial setup, not as a change.
 SET_UP_MS = 30_000
-# The most instances whose versions are compared, and the most hosts in a message.
+# The versions of at most MAX_COMPARED instances are compared. A message names at most
+# MAX_NAMED hosts.
 MAX_COMPARED, MAX_NAMED = 1_000, 3
 
 
 def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
-    """Return the changes as one sentence; empty if none is known."""
+    """Describe a service's changes around ``onset_ms``; empty if none is known."""
     times = range(onset_ms - BEFORE_MS, onset_ms + AFTER_MS)
     lines = list(catalog.history.of(name))
     first_ms, found = _first_registrations(catalog, name, lines), []
@@ -55,7 +57,7 @@ def new_version(catalog: Catalog, name: str, onset_ms: int) -> str:
 def _first_registrations(
     catalog: Catalog, name: str, lines: list[Transition]
 ) -> dict[str, int]:
-    """Return when each version first registered, including instances now gone."""
+    """Return each version's first registration time, counting ended instances too."""
     first_ms: dict[str, int] = {}
     service = catalog.instances.service(name)
     present = islice(service.shown.values() if service else (), MAX_COMPARED)

@@ -1,9 +1,9 @@
 """Computes the per-service metrics, and chooses which services get them.
 
-An alert resolves when its series disappears. The number of series is limited, so a
-service in trouble keeps its series even if other services get into equal trouble later.
-Services that are down have a separate limit. All values describe the whole cluster:
-every replica exports the same values, and Prometheus rules must not sum them.
+The number of series is limited, and an alert resolves when its series disappears. So a
+service in trouble keeps its series, even if other services get into equal trouble
+later. Services that are down have a separate limit. All values describe the whole
+cluster: every replica exports the same values, and Prometheus rules must not sum them.
 """
 
 from collections import Counter
@@ -38,7 +38,7 @@ from registry.wire.traffic import Traffic, VersionTraffic
 # At most this many services that are down get their own metric series. The same limit
 # applies to services that have just recovered.
 MAX_DOWN = 200
-# The most versions of one service that get series.
+# At most this many versions of one service get metric series.
 MAX_VERSIONS = 5
 
 # Maps a metric's name, then its label values, to the sample.
@@ -83,9 +83,9 @@ class ServiceSeries:
     async def samples(self, *, with_details: bool) -> Samples:
         """Evaluate all services, yielding to the event loop in between.
 
-        Without details, return only what alerts need. That omits owners, runbooks and
-        versions. It also omits the services without a problem, unless they are slow or
-        have just recovered.
+        If ``with_details`` is False, return only what alerts need. The result then
+        omits owners, runbooks and versions. It also omits the services without a
+        problem, unless they are slow or have just recovered.
         """
         # While a replica replays its log, it would show long-past outages as current
         # (see invariant I10 in docs/internals/architecture.md).
@@ -124,7 +124,8 @@ class ServiceSeries:
     ) -> Samples:
         """Return the samples of the metric that names each service's likely cause.
 
-        Without details, a cause is named only if that service has series itself.
+        If ``with_details`` is False, the metric names the causing service only if the
+        causing service has metric series of its own.
         """
         now_ms = self._context.clock.wall_ms()
         causes = LikelyCauses(self._catalog, self._versions, now_ms)
@@ -172,8 +173,8 @@ class ServiceSeries:
 
         Prefer services with callers, then services that had series at the last scrape,
         then the oldest problems. Two rules take precedence over this order. Degraded
-        services without a leader go first, as only they cause an urgent alert while
-        degraded. Failed-over services go last, as one alert covers many of them.
+        services without a leader go first, because no other degraded service causes an
+        urgent alert. Failed-over services go last, as one alert covers many of them.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
         ranked: list[tuple[bool, bool, bool, bool, int, str, ServiceVerdict]] = []
@@ -187,7 +188,7 @@ class ServiceSeries:
                 for v in part
                 if v.health is health
             ]  # fmt: skip
-            # Trim as we go, so that no single sort takes long.
+            # Trim the list as we go, so that no single sort takes long.
             if len(ranked) > 2 * limit:
                 ranked = sorted(ranked)[:limit]
         first = [each[-1] for each in sorted(ranked)[:limit]]
@@ -213,7 +214,7 @@ class ServiceSeries:
     async def _rest(
         self, back: list[str], shown: dict[str, ServiceVerdict], limit: int
     ) -> list[ServiceVerdict]:
-        """Choose up to ``limit`` further services, which have no problem.
+        """Choose up to ``limit`` more services from those that have no problem.
 
         First come the recovered services in ``back``, then services with several
         versions, then services with callers, then the rest by name.

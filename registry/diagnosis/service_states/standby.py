@@ -1,4 +1,4 @@
-"""Checks whether a service relies on another datacenter, whose link may be outdated."""
+"""Checks whether a service relies on another datacenter, and on an outdated link."""
 
 from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.reach import would_reach
@@ -21,11 +21,12 @@ def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """Return the other datacenter if by design it alone serves a name; else ''.
+    """Return the other datacenter if, by design, only it serves a name; else ''.
 
-    Such a service never counts as down in this datacenter, so the link's alert must
-    page if the link fails. ``shop@west`` is not such a service while ``shop`` has an
-    available instance here: it is then only a fallback in the policy of ``shop``.
+    A service that only another datacenter serves never counts as down here. So if the
+    link to that datacenter fails, the link's own alert must page. ``shop@west`` does
+    not qualify while ``shop`` has an available instance here: ``shop@west`` is then
+    only a fallback in the policy of ``shop``.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
@@ -33,7 +34,8 @@ def only_there(catalog: Catalog, name: str) -> str:
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)
-    # The service has local instances, and is failed over only because all are ejected.
+    # In this case, the service has local instances. It is failed over only because all
+    # of them are ejected.
     if outage is None and catalog.instances.service(name):
         return ""
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED
@@ -62,7 +64,7 @@ def is_current(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if an up-to-date link could fail the service over, were it empty."""
+    """True if the service could fail over by an up-to-date link if it were empty."""
     for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)

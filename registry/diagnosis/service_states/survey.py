@@ -21,10 +21,10 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, Together
 from registry.wire.times import time_of
 
-# If at least MIN_TOGETHER services go down within TOGETHER_MS, they probably have a
-# common cause.
+# If at least MIN_TOGETHER services go down within TOGETHER_MS, their outages probably
+# have a common cause.
 MIN_TOGETHER, TOGETHER_MS = 5, 60_000
-# The most services of such a group that a message names.
+# A message names at most this many of the services that went down together.
 MAX_NAMED = 3
 
 _ORDER = {health: place for place, health in enumerate(HealthState)}
@@ -97,7 +97,10 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
 async def down_of(
     context: ReplicaContext, versions: Versions, sees: Sees
 ) -> list[ServiceVerdict]:
-    """Return the services that are down, newest first, without judging all others."""
+    """Return the services that are down, latest outage first.
+
+    Services that cannot be down are not evaluated.
+    """
     catalog, lane = context.catalog, context.pacer.lane("states")
     names = lane.paced(filter(sees, _may_be_down(catalog, versions)))
     now_ms = context.clock.wall_ms()
@@ -133,7 +136,7 @@ def together(down: Iterable[ServiceVerdict]) -> Together | None:
 
 
 def _common_link(group: list[ServiceVerdict]) -> str:
-    """Describe the outdated link that most of these services depend on, or ''."""
+    """Describe the outdated link that over half of these services use, or ''."""
     links = Counter(one.failed_over_to for one in group if one.is_outdated)
     for there, count in links.most_common(1):
         if 2 * count > len(group):
@@ -142,7 +145,7 @@ def _common_link(group: list[ServiceVerdict]) -> str:
 
 
 def _common_host(addresses: list[str]) -> str:
-    """Describe the host that has most of these addresses, or return ''."""
+    """Describe the host that has over half of these addresses; '' if none has."""
     places = filter(None, map(split_host_port, addresses))
     for host, count in Counter(host for host, _ in places).most_common(1):
         if 2 * count > len(addresses):

@@ -8,9 +8,9 @@
 A service that is failed over is degraded instead of down, as long as the failover
 really serves its callers. A service of another datacenter never has a problem here.
 
-Old losses of instances and old relapses (repeated outages) expire when the leader
-writes that to the log. The local clock is used only to judge failovers and reported
-calls. So replicas with the same catalog and the same reports agree.
+Old losses of instances and old relapses (repeated outages) expire only when the leader
+writes their expiry to the log. The local clock is used only to judge failovers and
+reported calls. So replicas with the same catalog and the same reports agree.
 """
 
 from collections import Counter
@@ -51,7 +51,7 @@ from registry.wire.states import HealthState, ProblemCode, Slowness
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 # A service's calls count as hanging if, in the last minute, at least HANGING_SHARE of
 # them and at least MIN_HUNG of them hung. These thresholds are higher than those for
-# errors, as hedged calls can look hung.
+# errors, because hedged calls can look hung.
 HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
@@ -79,16 +79,16 @@ class Problem(Struct, frozen=True, gc=False):
 class Tally(Struct, frozen=True, gc=False):
     """Counts a service's addresses by status. Each address counts once.
 
-    ``lost`` counts addresses that are no longer registered. Dead instances that others
-    have replaced do not count.
+    ``lost`` counts addresses that are no longer registered. A dead instance does not
+    count if another instance has replaced it.
     """
 
     listed: int = 0
     unhealthy: int = 0
     cut_off: int = 0
     starting: int = 0
-    # Also counts the addresses that are in maintenance, are terminating, or were
-    # ejected by an operator.
+    # This count includes the addresses that are in maintenance, are terminating, or
+    # were ejected by an operator.
     drained: int = 0
     lost: int = 0
 
@@ -104,11 +104,11 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
     # The catalog's outage record, if the service lists no instance.
     outage: Outage | None
     calls: Calls
-    # During a failover: the datacenter whose instances the service lists, and the
-    # number of their addresses.
+    # During a failover, the service lists the instances of the datacenter
+    # ``failed_over_to``. ``stand_ins`` is the number of their addresses.
     failed_over_to: str = ""
     stand_ins: int = 0
-    # True if the link to that datacenter is not current.
+    # True if the link to the datacenter ``failed_over_to`` is outdated.
     is_outdated: bool = False
     # How many of the listed instances run a rolled-back or retired version.
     retired: int = 0
@@ -117,7 +117,7 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
 
     @property
     def state(self) -> ServiceState:
-        """The value of the API field ``state``, which has no "degraded"."""
+        """The value of the API field ``state``, which is never "degraded"."""
         if self.health in (HealthState.HEALTHY, HealthState.DEGRADED):
             is_up = self.tally.listed or self.stand_ins
             return ServiceState.UP if is_up else ServiceState.IDLE
@@ -125,12 +125,12 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
 
     @property
     def lacks_leader(self) -> bool:
-        """True if one of its problems is that it has no leader."""
+        """True if one of the service's problems is that it has no leader."""
         return any(one.code is ProblemCode.NO_LEADER for one in self.problems)
 
     @property
     def runs_elsewhere(self) -> bool:
-        """True if it is degraded because it is failed over."""
+        """True if the service is degraded because it is failed over."""
         is_degraded = self.health is HealthState.DEGRADED
         return is_degraded and self.problems[0].code is ProblemCode.FAILED_OVER
 
@@ -225,7 +225,8 @@ class _Judge:
             health, problems = self._failed_over(failover, outdated_ms)
         else:
             health, problems = self._health()
-            # A service that is down must keep its alert about a missing leader.
+            # If a service is down and also has no leader, keep the alert about its
+            # missing leader.
             if health is HealthState.DOWN:
                 problems += tuple(self._of_election())
         # Calls are reported under the service that received them. So during a policy
@@ -251,14 +252,15 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        # If this service has no callers, the calls that fail at its failover service
-        # come from that service's own callers. Ignore them if the failover service is
-        # local, as it then pages for them itself. A remote service never pages.
+        # If this service has no callers, any calls that fail at its failover service
+        # come from the failover service's own callers. Ignore these calls if the
+        # failover service is local, because a local service raises its own alert for
+        # them. A remote service never raises an alert.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
         # A service that expects 0 instances does not count as down when its instances
-        # crash. So it does not count as down when they fail calls either.
+        # crash. So it does not count as down when calls to its instances fail, either.
         is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
         is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
         return is_excused or is_settled or is_remote(self._name)
@@ -277,7 +279,7 @@ class _Judge:
         gaps = self._reach.gaps
         # Find the routes that have no instance and so make the service count as down.
         # Only two kinds count: the default route, and routes to the service's leader,
-        # whose calls cannot fail over.
+        # because calls to a leader cannot fail over.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -305,8 +307,9 @@ class _Judge:
         if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
-        # If the default route has no instance and the service has callers, we have
-        # returned above. Without callers, that route is not shown as a problem.
+        # If the default route has no instance and the service has callers, this method
+        # has already returned. If the service has no callers, an empty default route is
+        # not shown as a problem.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
@@ -323,15 +326,16 @@ class _Judge:
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         # A service that is allowed to be empty may still have a stored outage, because
-        # the catalog clears it only at the service's next transition. Ignore such an
-        # outage.
+        # the catalog clears an outage only at the service's next transition. Ignore
+        # such an outage.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
         # A crashing service does not count as down if another datacenter can take over.
-        # Without this rule, it would count as down while it runs between crashes, but
-        # only as degraded (failed over) after each crash.
+        # Without this rule, the states would be backwards: the service would be down
+        # while it runs between crashes, but only degraded (failed over) after each
+        # crash.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if self._all_fail() and (self._tally.listed or self._misses_failover()):
@@ -415,8 +419,9 @@ class _Judge:
             if one.count >= CRASHES:
                 code = ProblemCode.CRASHING
                 return Problem(code, 0, one.cause, one.address, one.count)
-        # Before schema 13, or if ``flaps`` is full, there is no count for each address.
-        # Use the service's last few failures instead.
+        # Before schema 13, or if the table ``flaps`` is full, the catalog does not
+        # count the crashes at each address. Use the service's last few failures
+        # instead.
         if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
             return None
         ((address, count),) = Counter(failures.addresses).most_common(1)
@@ -493,8 +498,8 @@ class _Judge:
     def _misses_failover(self) -> bool:
         """True if a service relies only on failover, and no target takes its calls.
 
-        The catalog records no empty lookups for such a service. An outdated link is not
-        reported here, as the link has its own alert.
+        For such a service, the catalog does not record the lookups that found no
+        instance. An outdated link is not reported here, as the link has its own alert.
         """
         others = self._catalog.policies.in_force(self._name).failover
         if not others or self._reach.taken_by or not self._is_called():

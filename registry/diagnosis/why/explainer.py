@@ -80,8 +80,8 @@ MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
 MAX_OF_TOKENS = 5
-# To find out whether a network policy blocks the probes, we look for an instance that
-# they can reach. This is the most instances of a service that we look at.
+# To find out whether a network policy blocks the probes, we search for an instance that
+# the probes can reach. The search covers at most this many instances of a service.
 MAX_SEARCHED = 200
 
 _WORDS = re.compile(r"[\w.~-]+")
@@ -101,7 +101,7 @@ class _Summary:
         # back or retired their version.
         self.restricted: list[Instance] = []
         self.hosts: dict[str, None] = {}
-        # The next three collections also cover ended registrations.
+        # The next three collections also cover registrations that have ended.
         self.names: dict[str, None] = {}
         self.ids: set[str] = set()
         self.places: set[tuple[str, int]] = set()
@@ -358,7 +358,7 @@ class Why:
         address: tuple[str, int] | None = None,
         shared: bool = False,
     ) -> tuple[list[ServiceId], int]:
-        """Return a sorted page of a service's ids, and the total number of ids.
+        """Return up to ``limit`` of a service's ids, sorted, and the total number.
 
         With ``shared``, include only addresses that have several registrations. Some of
         the registrations may have ended by the time this returns.
@@ -531,7 +531,7 @@ class Why:
         return ()
 
     def _warned(self, query: str, summary: _Summary) -> tuple[tuple[Warned, int], ...]:
-        """Return the warnings about requests for the query or its instances."""
+        """Return warnings about requests that concern the query or its instances."""
         place = split_host_port(query)
         subjects = {query, place[0]} if place else {query}
         subjects.update(summary.names, summary.ids)
@@ -543,7 +543,7 @@ class Why:
         """Return the recurring bad requests that concern the query or ``names``.
 
         If machine A has ended registrations of machine B, the result also includes the
-        cases in which B has ended those of A.
+        requests by which B has ended registrations of A.
         """
         seen = [
             one
@@ -604,7 +604,8 @@ class Why:
         used = (
             (host_port(h, p), tuple(filter(sees, services_at(h, p))))
             for h, p in places
-            # Port 0 means no port. Such services share only a host, which is normal.
+            # Port 0 means no port. Services without a port share only a host, which is
+            # normal.
             if p
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
@@ -632,7 +633,7 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
 
 
 def _without_permissions(refusal: Refusal) -> Refusal:
-    """Hide the name of the sender's token, and the services that it permits."""
+    """Hide the name of the sender's token, and the services that the token permits."""
     for error in (NotPermitted, UnknownToken):
         if refusal.code == error.code:
             return msgspec.structs.replace(refusal, detail=error.title)

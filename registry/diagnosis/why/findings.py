@@ -76,7 +76,7 @@ _ADVICE_BY_FAILURE = {
     ProbeFailure.UNKNOWN_HOST: "check_unknown_host",
     ProbeFailure.NOT_UNDERSTOOD: "check_protocol",
 }
-# A named check has its own TLS settings, so its advice refers to those.
+# A named check has its own TLS settings, so the advice refers to those settings.
 _ADVICE_FOR_NAMED_CHECK = _ADVICE_BY_FAILURE | {
     ProbeFailure.CERTIFICATE: "check_tls",
     ProbeFailure.HANDSHAKE: "check_tls",
@@ -95,7 +95,7 @@ BREAKERS = {
 }
 
 MAX_UNROUTED = 5
-# The most services at one address that a message names.
+# A message names at most this many of the services at one address.
 MAX_SHARING = 8
 
 
@@ -112,7 +112,8 @@ class Explanation(msgspec.Struct):
     healthy: int = 0
     instances: tuple[Instance, ...] = ()
     drains: tuple[tuple[ServiceId, Drain], ...] = ()
-    # For an instance with several registrations, maps its visible id to all its ids.
+    # If an instance has several registrations, this maps the id that lookups show to
+    # the ids of all these registrations.
     sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
     # The last transition of each instance that is gone, newest first.
     gone: tuple[Transition, ...] = ()
@@ -125,11 +126,11 @@ class Explanation(msgspec.Struct):
     panicking: tuple[str, ...] = ()
     # Each warning with the time when it was last seen, newest first.
     warnings: tuple[tuple[Warned, int], ...] = ()
-    # Instances that are draining only because of their maintenance.
+    # Instances that are draining only because they are in maintenance.
     in_maintenance: frozenset[ServiceId] = frozenset()
     # Hosts that this replica has failed to resolve for DNS or xDS, and why.
     unresolved: tuple[tuple[str, str], ...] = ()
-    # The id that a registration's client uses, where it differs from ours.
+    # Maps a registration's id to the id that its client uses, if the two differ.
     client_ids: Mapping[ServiceId, str] = {}
     # The machines that the query names, and the unhealthy machines on which the
     # matching instances run.
@@ -138,35 +139,40 @@ class Explanation(msgspec.Struct):
     with_body: frozenset[tuple[ServiceId, str]] = frozenset()
     # The registrations in ``gone`` that a heartbeat would revive.
     revivable: Mapping[ServiceId, Registration] = {}
-    # The addresses in ``shared`` at which every instance has chosen to share.
+    # The addresses in ``shared`` at which every instance has opted to share its
+    # address.
     shared_by_choice: frozenset[str] = frozenset()
     # The service of each registration, if the response is about several services.
     service_names: Mapping[ServiceId, str] = {}
-    # Recent troubles of the clients of these services, or of the client at this host.
+    # Recent troubles of the matching services' clients, or of the client at the queried
+    # host.
     client_troubles: tuple[ClientTrouble, ...] = ()
     # For each current or ended registration that a sync has created: its origin (such
     # as a pod) and its sync.
     copies: Mapping[ServiceId, Copy] = {}
     # Findings about the syncs that created the registrations in ``copies``.
     of_syncs: tuple[Finding, ...] = ()
-    # If the query is a host that still has instances: maps each service that has lost
-    # an instance there to a finding about its last loss.
+    # Maps each service that has lost an instance on the queried host to a finding about
+    # the service's last loss. It is filled only if the query is a host that still has
+    # instances.
     lost: Mapping[str, Finding] = {}
     # The healthy instances that get no calls, because no route of the policy leads to
     # them.
     unrouted: tuple[Instance, ...] = ()
-    # Maps a service to those versions in ``instances`` that get no calls on purpose.
+    # Maps a service to its versions that intentionally get no calls. Only the versions
+    # in ``instances`` are included.
     held_back: dict[str, list[str]] = {}
-    # Findings about names that an instance is blocked from, because a service of
-    # another token had the name first.
+    # Findings about instances that are blocked from a name, because another token's
+    # service had that name first.
     barred: tuple[Finding, ...] = ()
-    # The linked datacenters that matter to the response, and findings about those
-    # links.
+    # The linked datacenters that are relevant to the response, and findings about the
+    # links to them.
     links: tuple[str, ...] = ()
     of_links: tuple[Finding, ...] = ()
-    # Findings about removed or expired tokens whose heartbeats were refused.
+    # Findings about heartbeats that were refused because their token was removed or had
+    # expired.
     of_tokens: tuple[Finding, ...] = ()
-    # The services whose checks a network policy of Kubernetes may block.
+    # The services whose checks may be blocked by a Kubernetes network policy.
     blocked: tuple[str, ...] = ()
     # The ids of dead instances that other instances have replaced.
     replaced: frozenset[ServiceId] = frozenset()
@@ -339,9 +345,9 @@ def _refused(refusals: tuple[Refusal, ...]) -> Finding:
 def _of_instance(
     instance: Instance, known: Explanation, settings: CheckSettings
 ) -> Iterator[Finding]:
-    """Yield a finding about an instance's status, then about its other bad checks.
+    """Yield a finding about an instance's status, and findings about its bad checks.
 
-    "Other" excludes the check that caused the status.
+    The check that caused the status gets no finding of its own.
     """
     r, status = instance.registration, instance.status
     address = _where(r, known)
@@ -407,7 +413,7 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
     """True if the instance's cause is about this check."""
     if check.is_reported or result.state is CheckState.WARNING:
         return cause_kinds.quotes_result(instance.cause, result)
-    # The health monitor wrote this cause. It names the check in the cause only if the
+    # The health monitor wrote this cause. The cause names the check only if the
     # instance has several probed checks.
     plans = plans_of(instance.registration, CheckSettings())
     if kind_of(instance.cause) is not CauseKind.CHECK_FAILED:
@@ -441,7 +447,7 @@ def _advice_on_check(
 def _about_body(
     advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
-    """If a check failed on its HTTP status, add why its body was not kept.
+    """If a check got a bad HTTP status, add why the response body was not kept.
 
     The advice is returned unchanged if the body was kept.
     """
@@ -534,7 +540,7 @@ def may_be_blocked(instance: Instance) -> bool:
 
 
 def is_reached(instance: Instance) -> bool:
-    """True if an instance's status shows that its probes get through to it."""
+    """True if an instance's status shows that the probes reach the instance."""
     r = instance.registration
     is_answered = instance.status is Status.HEALTHY or (
         kind_of(instance.cause) is CauseKind.CHECK_FAILED

@@ -11,7 +11,7 @@ from registry.wire.traffic import ServiceTraffic
 
 # A field that every valid response has. Without it, the server is not a registry.
 FIELD = "policy_etag"
-# The most tries of a write that fails because other clients keep changing the policy.
+# How many times to try a write while other clients keep changing the policy.
 MAX_TRIES = 5
 
 

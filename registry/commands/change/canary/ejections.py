@@ -10,10 +10,10 @@ from math import inf, sqrt
 
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
-# How long to wait before blaming a canary that breakers have ejected. Breakers act
-# within a second, but if the other versions fail too, their failures take longer to
-# show in the traffic metrics. The wait starts at the last poll before the ejection.
-# With default settings, the first trial calls have begun when the wait ends.
+# How long to wait before blaming an ejected canary. Breakers act within a second, but
+# if the other versions fail too, the traffic metrics need longer to show those
+# failures. The wait starts at the last poll before the ejection. With default settings,
+# the first trial calls have begun when the wait ends.
 GRACE_S = 8.0
 # How long to wait before blaming a canary whose instances are unlisted because of
 # failed checks or crashes. If a fault affects all versions, each instance's checks
@@ -22,8 +22,8 @@ CHECKS_GRACE_S = 30.0
 # Another version counts as failing if its error ratio is at least this high, even if
 # the ratio has not risen since the canary's ejection.
 TROUBLE_RATIO = 0.10
-# After the other versions have failed together with the canary, the canary is not
-# blamed for this long, because one fault often causes several ejections.
+# If the other versions have failed together with the canary, the canary is not blamed
+# during this period. One fault often causes several ejections.
 EXCUSED_FOR_S = 60.0
 
 

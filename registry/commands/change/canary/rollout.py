@@ -1,4 +1,4 @@
-"""Decides the next action of a stepwise release. The caller does all I/O.
+"""Decides the next action of a stepwise release. Does no I/O.
 
 1. The state of the release is in the registry. Each decision follows from the latest
    response, so a lost response or a killed command needs no repair.
@@ -11,7 +11,8 @@
 6. With ``wait_s``, a share is raised only once the canary has enough instances for it.
    Until it has enough instances for the first step, the canary gets the minimum share.
    We cannot just wait without a split: the canary's instances would get as many calls
-   as all other instances, and a version that a rollback has unlisted would stay so.
+   as all other instances, and a version that a rollback has unlisted would stay
+   unlisted.
 """
 
 import shlex
@@ -34,17 +35,17 @@ from registry.wire.traffic import (
 # The poll interval. Polling faster would not help, as the replicas write a release's
 # call counts only this often.
 LOOK_S = 2.0
-# More than GAP_S between two responses counts as an interruption of the registry.
-# Replicas cannot write their call counts during an interruption, so the traffic metrics
-# are incomplete until SETTLE_S after its end.
+# If two responses are more than GAP_S apart, that counts as an interruption of the
+# registry. Replicas cannot write their call counts during an interruption, so the
+# traffic metrics are incomplete until SETTLE_S after the interruption has ended.
 GAP_S, SETTLE_S = 5.0, 5.0
-# A release that cannot be watched or advanced for this time is rolled back.
+# A release is rolled back if we cannot watch or advance it for this long.
 MAX_SILENCE_S = 300.0
 # How long a failing rollback is retried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
 # The number of calls that the manual recommends for a verdict. If a version has had
-# more calls, it would mislead to report "too few calls".
+# more calls than this, the message "too few calls" would be misleading.
 ENOUGH_CALLS = 300
 HOW_TO_REPORT = (
     "callers must use `registry proxy`, Envoy with a file from `registry envoy-config`"
@@ -53,7 +54,7 @@ HOW_TO_REPORT = (
 
 
 class RolloutAction(Enum):
-    """What the caller must do."""
+    """What the loop that runs the release must do next."""
 
     WAIT = auto()
     SHARE = auto()
@@ -62,7 +63,7 @@ class RolloutAction(Enum):
 
 
 class End(Enum):
-    """How a release has ended. In lower case, the names are codes in JSON."""
+    """How a release has ended. The JSON output uses the lower-case names as codes."""
 
     PROMOTED = auto()
     ROLLED_BACK = auto()
@@ -75,8 +76,8 @@ class End(Enum):
 class Decision(NamedTuple):
     """What to do next, and why.
 
-    ``pct`` is the share to set. For WAIT, it is the share for which the version still
-    has too few instances.
+    ``pct`` is the share to set. For WAIT, it is the share that must wait until the
+    version has enough instances.
     """
 
     what: RolloutAction | End
@@ -110,7 +111,8 @@ def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
     """Return how many instances a version needs to take ``pct`` percent of the calls.
 
     Each new instance should get no more load than an old instance had. Use the highest
-    count of old instances in ``answers``, as some may be stopped during a release.
+    count of old instances in ``answers``, because old instances may be stopped during a
+    release.
     """
     counts = []
     for traffic in answers:
@@ -122,10 +124,10 @@ def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
 
 
 class Rollout:
-    """The state of one run of `canary --steps`. Times are monotonic."""
+    """The state of one run of `canary --steps`. Times are from a monotonic clock."""
 
     def __init__(self, schedule: Schedule, first: ServiceTraffic, now_s: float) -> None:
-        """``first`` is the first response. Pass it to ``decide``, too."""
+        """``first`` is the registry's first response. Pass it to ``decide``, too."""
         self._schedule, self._first = schedule, first
         canary = self._own(first)
         # The share of the present step; 0 until the release has begun.
@@ -135,11 +137,12 @@ class Rollout:
         self.asked_pct = 0.0
         self._step_before = canary.step if canary else None
         self._has_come_up = self.pct > schedule.steps[0]
-        # The step's age when the canary was first listed, and how long we have watched
-        # the canary since then. Interruptions of the registry do not count as watching.
+        # ``_up_at_s`` is how long the step had lasted when the canary was first listed.
+        # ``_watched_s`` is how long we have watched the canary since then, not counting
+        # the time in which the registry did not respond.
         self._up_at_s = self._watched_s = 0.0
-        # How long the next step has waited for instances, not counting interruptions of
-        # the registry. None if the step is not waiting.
+        # How long the next step has waited for instances, not counting the time in
+        # which the registry did not respond. None if the step is not waiting.
         self._waited_s: float | None = None
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
@@ -152,7 +155,7 @@ class Rollout:
         return self._rollback is not None
 
     def needed(self, pct: float, traffic: ServiceTraffic) -> int:
-        """Return how many instances a share needs."""
+        """Return how many instances the version needs for this share of the calls."""
         return instances_needed(self._schedule.version, pct, self._first, traffic)
 
     def give_up(self, reason: str, now_s: float) -> Decision:
@@ -167,7 +170,7 @@ class Rollout:
     def decide(self, traffic: ServiceTraffic | None, now_s: float) -> Decision:
         """Decide the next action.
 
-        ``traffic`` is a consistent read, or None if it failed.
+        ``traffic`` is the result of a consistent read, or None if the read failed.
         """
         if traffic is not None:
             self._count_time(now_s)
@@ -354,7 +357,7 @@ def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Write a duration as the options take it, such as 1m30s."""
+    """Format a duration in the syntax of the options, such as 1m30s."""
     minutes, whole = divmod(max(1, round(seconds)), 60)
     parts = zip((*divmod(minutes, 60), whole), "hms", strict=True)
     return "".join(f"{count}{unit}" for count, unit in parts if count)

@@ -58,9 +58,8 @@ class Steps:
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
-        # The version's last metrics from before the promotion. They are kept because,
-        # after the promotion, the registry may no longer treat this version as the
-        # canary.
+        # The version's last metrics from before the promotion. We keep them because the
+        # registry may no longer treat a promoted version as the canary.
         self._judged = self._seen.of(schedule.version)
         if service.unlists and not self._seen.can_unlist:
             text = f"nothing was changed, as {words.CANNOT_UNLIST}"
@@ -70,7 +69,8 @@ class Steps:
         self._subject = f"{service.name} {schedule.version}"
         self._stop_reason = ""
         self._error: CommandFailed | None = None
-        # The topic and the time of the last progress line, to avoid repeating it.
+        # The topic and the time of the last progress line, so that the line is not
+        # repeated.
         self._topic: object = None
         self._said_s = 0.0
         self._need: object = None
@@ -183,9 +183,9 @@ class Steps:
         text = (
             f"{step}: {words.metrics_text(own)}; {state}" if pct else f"{step}: {state}"
         )
-        # A line counts as a repeat if its topic, the first argument, is unchanged.
-        # Leave the digits of ``state`` out of the topic, as they change with every
-        # poll.
+        # The first argument is the line's topic. A line counts as a repeat if its topic
+        # is unchanged. Leave the digits of ``state`` out of the topic, because they
+        # change with every poll.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
 

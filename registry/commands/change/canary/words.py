@@ -23,7 +23,7 @@ NO_REPORTS = (
 
 
 def print_versions(traffic: ServiceTraffic) -> None:
-    """Write a row for each version, and the reasons of the verdicts."""
+    """Write a row for each version, and the reason for each verdict."""
     rows = [
         (
             one.version,
@@ -166,7 +166,7 @@ def failed_rollback(traffic: ServiceTraffic) -> str:
 
 
 def failed_unlisting(traffic: ServiceTraffic) -> str:
-    """Return a message if the canary has not been unlisted, or else ""."""
+    """Return a warning if the canary is still listed; otherwise ""."""
     if traffic.canary is None or traffic.canary.version in traffic.unlisted:
         return ""
     if not traffic.can_unlist:
@@ -189,7 +189,7 @@ def _unlisted(traffic: ServiceTraffic) -> Iterator[str]:
 
 
 def relisted(before: ServiceTraffic, after: ServiceTraffic) -> Iterator[str]:
-    """Warn if the instances that a rollback had unlisted are back."""
+    """Warn if instances that a rollback had unlisted are listed again."""
     for version, count in before.unlisted.items():
         if count and version not in after.unlisted:
             some = f"{count} earlier instance{'s' * (count != 1)}"

@@ -37,7 +37,7 @@ from registry.wire.keys import Keys
 
 COLUMNS = ("name", "keys", "size_bytes", "session")
 PARTIAL = "registry: this covers only the keys that your token may read"
-# The wait of a blocking read. It must be shorter than the request's timeout.
+# How long a blocking read waits. This must be shorter than the request's timeout.
 WAIT = "5s"
 WATCH_PAUSE_S, RETRY_PAUSE_S = 0.1, 1.0
 
@@ -88,7 +88,7 @@ def get(key: str, url: str, output: str) -> None:
 def put(
     key: str, value: bytes, flags: int | None, url: str, output: str, *, force: bool
 ) -> None:
-    """Set a key to VALUE, or with - to standard input.
+    """Set a key to VALUE. If VALUE is -, read standard input.
 
     \b
     Examples:
@@ -195,7 +195,8 @@ def list_(folder: str | None, url: str, output: str, *, recurse: bool) -> None:
 def watch(folder: str | None, url: str, output: str) -> None:
     """Print the values of a key or folder, and then each change.
 
-    It runs until ctrl-C. Of several quick changes to a key, it may show only the last.
+    It runs until ctrl-C. If a key changes several times in quick succession, it may
+    show only the last change.
 
     \b
     Example:
@@ -285,7 +286,7 @@ def _tree(urls: list[str], name: str) -> list[StoredKey]:
 
 
 def _visible_tree(urls: list[str], name: str) -> list[StoredKey]:
-    """Like ``_tree``, but warn if the token may not be able to read all keys."""
+    """Like ``_tree``, but warn if some keys may be hidden from the token."""
     found = _tree(urls, name)
     if not store.sees_whole_tree(urls, _prefix(name)):
         if not found:
@@ -315,8 +316,8 @@ def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
         note(PARTIAL)
     while True:
         try:
-            # Block on a request that lists only the key names of one folder level, so
-            # that an idle watch loads no values.
+            # The blocking read lists only the key names of one folder level, so that an
+            # idle watch loads no values.
             latest = store.ask_key(
                 urls, "GET", name, keys="", separator="/", index=index, wait=WAIT
             ).field("index")

@@ -45,7 +45,7 @@ def _is_text(value: bytes) -> bool:
 def _in_style_of(old: bytes, new: bytes) -> bytes:
     """Undo an editor's changes to line ends and the byte-order mark.
 
-    An empty text cancels the edit, so the old value is returned.
+    If the new text is empty, the edit is cancelled, and the old value is returned.
     """
     new = new.removeprefix(BOM_UTF8)
     if not new.strip():

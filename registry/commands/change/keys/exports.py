@@ -39,7 +39,7 @@ def read_export(content: bytes) -> dict[str, StoredKey]:
 
 
 def _read_entry(entry: object) -> StoredKey:
-    # Consul ignores the case of fields, and reads null as empty.
+    # Like Consul, ignore the case of field names, and read null as empty.
     fields = {k.lower(): v for k, v in entry.items()} if isinstance(entry, dict) else {}
     if fields.keys() - {"flags", *_PLACES, *_IGNORED} != {"key", "value"}:
         raise ValueError('it must have "key" and "value", and besides only "flags"')

@@ -36,8 +36,8 @@ from registry.support.wording.enumerations import listed
 from registry.sync.files.scan import MAX_NAMED
 from registry.wire.cluster import Access
 
-# The most lines that are compared in a diff, which takes quadratic time. Longer values
-# are shown in full.
+# A diff compares at most this many lines, because it takes quadratic time. Longer
+# values are shown in full.
 MAX_DIFF_LINES = 2_000
 # Suggest corrections for at most this many names, as each search is slow on a replica.
 MAX_UNKNOWN_NAMES = 20
@@ -114,8 +114,8 @@ def apply(
     urls, pruned, writes = parse_urls(url), Patterns.of(prune), not (dry_run or check)
     wanted = read_path(path, prunes=bool(prune))
     access = cluster.access_at(urls)
-    # Check permissions first: lists omit what the token may not read, and those
-    # settings would seem to be missing.
+    # Check the permissions first. The registry omits from its lists the settings that
+    # the token may not read, so those settings would seem to be missing.
     services = {*wanted.expectations, *wanted.policies, *pruned.services}
     _fail_if_lacking(
         _lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys})
@@ -187,8 +187,8 @@ def _read_back(
     Each write is conditional only on its own setting, so another client may have
     changed other settings meanwhile.
     """
-    # Also compare the policies that were pruned, so that the cluster's record of their
-    # applied default routes is updated.
+    # Also compare the pruned policies. This updates the cluster's record of which
+    # default route was last applied to each of them.
     changed = {
         one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
     }
@@ -198,8 +198,8 @@ def _read_back(
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
     found.unrecorded = left.unrecorded
-    # Ignore the policies: a blocked policy was not written, so it is expected to
-    # differ, and the run fails anyway.
+    # If a policy could not be applied (``found.blocked``), ignore the policies. That
+    # policy was not written, so it is expected to differ, and the run fails anyway.
     if found.blocked:
         left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
     else:
@@ -213,10 +213,10 @@ def _read_back(
 
 
 def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
-    """Record in the cluster which default routes the files had.
+    """Record in the cluster which default routes the settings files had.
 
-    During a release, later runs of `apply` use these records to see whether the shares
-    in a file have changed.
+    During a release, later runs of `apply` use these records to see whether a file's
+    traffic shares have changed.
     """
     try:
         for name, (route, etag) in found.unrecorded.items():
@@ -307,7 +307,8 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
         return True
     old = cluster.preview(urls, name, before).routes[-1]
     # During an outage of the service, the preview cannot show whether a new route would
-    # prolong the outage. So a change of the default route is blocked in that case.
+    # prolong the outage. So a change of the default route counts as unsafe during an
+    # outage.
     is_doubtful = default_route(after) not in (None, default_route(before)) and (
         is_known(urls, name) or callers_of(urls, name).outage
     )
@@ -366,10 +367,10 @@ def _counted(shown: list[_Shown]) -> str:
 
 
 def _write(urls: list[str], changes: list[Change], shown: list[_Shown]) -> None:
-    """Write the changes, and mark each as done. An error says how many were made."""
+    """Write the changes, and mark each as done. An error says how many are done."""
     done = 0
     sent: list[_Shown] = []
-    # Treat SIGTERM like Ctrl-C, as CI pipelines cancel their jobs with it.
+    # Treat SIGTERM like Ctrl-C, because CI pipelines use SIGTERM to cancel their jobs.
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         for step in cluster.steps(changes):

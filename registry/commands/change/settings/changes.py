@@ -4,8 +4,8 @@ During a canary release, the release controls the default route of its service. 
 policies are compared without the release's split, and the split is put back when a
 policy is written.
 
-During a release, a file is accepted if it has the shares that are in force, or the
-shares that `apply` last applied. From schema 14 on, the cluster records the applied
+During a release, a file is accepted if its traffic shares are the ones in force, or the
+ones that `apply` last applied. From schema 14 on, the cluster records the applied
 shares. If it has no such record, we guess them from the policy's history.
 """
 
@@ -42,8 +42,8 @@ class Patterns(NamedTuple):
     def of(cls, given: Sequence[str]) -> Self:
         """Sort patterns into those for services and those for keys.
 
-        Only a pattern with a slash is for keys. Otherwise `*` would also prune the keys
-        of other programs, such as Vault.
+        A pattern applies to keys only if it contains a slash. Otherwise `*` would also
+        prune the keys of other programs, such as Vault.
         """
         keys = [one.removeprefix("/") for one in given if "/" in one]
         return cls([one for one in given if "/" not in one], keys)
@@ -52,8 +52,8 @@ class Patterns(NamedTuple):
 class StoredPolicy(NamedTuple):
     """A service's policy in the cluster.
 
-    ``release`` is the version being released, if a release owns the split. ``etag`` is
-    empty if the service has no policy of its own.
+    If a canary release controls the traffic split, ``release`` is the canary's version.
+    ``etag`` is empty if the service has no policy of its own.
     """
 
     policy: Policy = DEFAULT
@@ -90,8 +90,8 @@ class Stored:
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
     # Maps a service's name to its policy history, newest first. A history is loaded
-    # only if both a release and a file set shares for the service, and the cluster has
-    # not recorded which shares were last applied.
+    # only if the service has a release, a file also sets its traffic shares, and the
+    # cluster has not recorded which shares were last applied.
     histories: dict[str, list[PastPolicy]]
     records_applied: bool = False
 
@@ -113,7 +113,7 @@ class ExpectationChange(NamedTuple):
 
 
 class PolicyChange(NamedTuple):
-    """A change of a policy. Both sides include the split of a release, if any."""
+    """A change of a policy. ``before`` and ``after`` include any release's split."""
 
     name: str
     before: StoredPolicy
@@ -125,7 +125,7 @@ Change = KeyChange | ExpectationChange | PolicyChange
 
 @dataclass(slots=True)
 class Difference:
-    """The changes in the order of writing, and messages about what is left alone."""
+    """The changes, in the order to write them, and messages about skipped ones."""
 
     changes: list[Change] = field(default_factory=list)
     # Messages about settings in the files that cannot be applied now.
@@ -205,16 +205,16 @@ def _is_same_split(one: Policy, other: Policy) -> bool:
 def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """Guess whether a file's shares were in force until a release replaced them."""
+    """Guess whether a file's traffic shares applied until a release replaced them."""
     shares, oldest = _shares(wanted), present.policy
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # Check whether a person wrote this policy. That is so if it is not automatic,
-        # and has no release's split. A release's split is recognized by giving 0 % to
-        # ANY, the share that names no version.
+        # Check whether a person wrote this policy. That is so if the policy is not
+        # automatic, and its split does not come from a release. We recognize a
+        # release's split because it gives 0 % to ANY, the share that names no version.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
@@ -236,7 +236,7 @@ def _may_precede(
 ) -> bool:
     """Guess whether the file's shares were in force before the release.
 
-    The guess is based on the oldest known split. It is needed if the history no longer
+    The guess is based on the oldest known split. We must guess if the history no longer
     reaches back to the start of the release.
     """
     used, split = _shares(oldest), split_of(oldest)
@@ -245,9 +245,9 @@ def _may_precede(
     # A promotion leaves the former versions in the split, at 0 %.
     if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
         return True
-    # In a split, the canary comes last, and the other versions keep their proportions.
-    # If the split belongs to an earlier release, the history shows that release's
-    # rollback or promotion.
+    # In a split, the canary is the last version, and the other versions keep their
+    # proportions. If the split belongs to an earlier release, the history shows that
+    # release's rollback or promotion.
     canary = release if release in used else [*used][-1]
     others = _shares(oldest, without=canary)
     was_running = canary == release or others in seen or {canary: 100} in seen

@@ -41,7 +41,7 @@ def access_at(urls: list[str]) -> Access:
 
 
 def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
-    """Read the settings that the files name or the patterns match.
+    """Read the settings that are named in the files or matched by the patterns.
 
     The reads are consistent. The result may also include other settings.
     """
@@ -104,7 +104,7 @@ def _parsed_policy(sent: OwnPolicy) -> StoredPolicy:
 
 
 def preview(urls: list[str], name: str, policy: Policy) -> PolicyPreview:
-    """Let a replica check a policy, and say where its calls would go."""
+    """Ask a replica to validate a policy, and to say where the calls would go."""
     path = path_of("services", name, "policy", "preview", consistent="true")
     return ask(urls, "POST", path, full(policy), has="routes").read(PolicyPreview)
 

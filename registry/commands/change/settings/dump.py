@@ -39,8 +39,8 @@ def dump(
 ) -> None:
     """Print expectations and policies as YAML for `registry apply`.
 
-    SERVICES are names, or prefixes with a star; the default is all. The split of a
-    release and locked keys are left out.
+    SERVICES are names, or prefixes with a star; the default is all. The output leaves
+    out locked keys, and the traffic split of a release.
 
     \b
     Examples:

@@ -85,7 +85,8 @@ class Reader:
         self.settings = FileSettings()
         self.mistakes: list[str] = []
         self.has_section = False
-        # For each setting, the file that defines it, to report duplicates.
+        # Maps each setting to the file that defines it, so that duplicates can be
+        # reported.
         self._defined_in: dict[str, str] = {}
 
     def error(self) -> WrongSetting:
@@ -234,7 +235,7 @@ _Dumper.add_representer(str, _Dumper.text)
 
 
 def yaml_of(document: Document) -> str:
-    """Return YAML that keeps the lines of a value, for a readable diff."""
+    """Return YAML that keeps each value's line breaks, so that diffs are readable."""
     return yaml.dump(
         document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=MAX_BYTES
     )

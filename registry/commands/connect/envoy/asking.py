@@ -1,4 +1,4 @@
-"""Asks the replicas where they serve xDS, and whether Envoy's calls could work."""
+"""Asks the replicas where they serve xDS, and checks if Envoy's calls can work."""
 
 from http.client import HTTPResponse
 from urllib.parse import urlsplit

@@ -42,7 +42,8 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.tls import CA_SECRET, TLS
 
-# This cluster name cannot clash with a service, as no service's name has a slash.
+# This name of an Envoy cluster cannot clash with a service's name, which never has a
+# slash.
 _REPLICAS = "registry/replicas"
 _SECRET = "certificate"
 # The path of the system's CA bundle in Envoy's container image.
@@ -105,9 +106,10 @@ _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
 # Matches the calls that go from the public listener to an internal listener by
-# HTTP/1.1. We set PASSES_HTTP2_KEY, so a call that arrives there by HTTP/2 may also
-# reach its instance by HTTP/2. So all calls use HTTP/1.1, except those that Envoy
-# accepts only over HTTP/2: gRPC calls, and calls with non-ASCII URLs.
+# HTTP/1.1. Because we set PASSES_HTTP2_KEY, a call that makes this hop by HTTP/2 may
+# also reach its instance by HTTP/2. To avoid that, all calls make this hop by HTTP/1.1,
+# except those that Envoy accepts only over HTTP/2: gRPC calls, and calls with non-ASCII
+# URLs.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -117,7 +119,8 @@ _BY_HTTP1 = [
     },
     {"name": ":path", "string_match": {"safe_regex": {"regex": "[ -~]*"}}},
 ]
-# Maps the name suffix of each internal cluster to the route match for its calls.
+# Maps the name suffix of each internal Envoy cluster to the route match that selects
+# the calls for that cluster.
 _KINDS: dict[str, Document] = {"": {"headers": _BY_HTTP1}, "/http2": {}}
 _TRAILERS = {"enable_trailers": True}
 # Reject paths with "..;", as Java's servers read /api/..;/admin as /admin.
@@ -235,7 +238,7 @@ def _edge(settings: EnvoySettings) -> Document:
             *settings.removed_headers,
         ],
         "request_headers_to_add": _overwriting(_CLIENT_ADDRESS),
-        # Keeps the headers that a route adds from being removed.
+        # With this option, Envoy does not remove the headers that a route adds.
         "most_specific_header_mutations_wins": True,
         "virtual_hosts": [
             {"name": host, "domains": [host], "routes": its}
@@ -298,7 +301,8 @@ def _length_mover(*, is_edge: bool) -> Document:
     """Return the filter that hides Content-Length between the two listeners.
 
     HTTP/1.1 allows trailers only if the body has no Content-Length, while HTTP/2 allows
-    both. So the header is renamed for that hop, and then restored.
+    trailers and Content-Length together. So the header is renamed for that hop, and
+    then restored.
     """
     hide = [
         {"remove": INNER_LENGTH_HEADER},
@@ -410,7 +414,7 @@ def _replicas(settings: EnvoySettings) -> Document:
         **http_options(
             explicit_http_config={"http2_protocol_options": pings},
             # Use each connection for only one stream. If a replica refuses the stream,
-            # the connection then closes, and no longer takes up one of the replica's
+            # the connection then closes, and no longer counts among the replica's
             # connections.
             common_http_protocol_options={"max_requests_per_connection": 1},
         ),

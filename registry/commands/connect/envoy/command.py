@@ -194,7 +194,7 @@ def _authorization() -> str:
 
 
 def _authorities(file: str, setting: str) -> str:
-    """Read a CA file, and return only its certificates, as it may also hold a key."""
+    """Return only the certificates in a CA file, which may also hold a private key."""
     if not file:
         return ""
     authorities.trusting_setting(file, setting)
@@ -219,7 +219,10 @@ def _listen(text: str) -> Address:
 
 
 def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
-    """Make a key pair. Bad files only cause a warning, as Envoy may run elsewhere."""
+    """Pair a certificate with its private key.
+
+    A bad file only causes a warning, because Envoy may run on another machine.
+    """
     if not files:
         return None
     for file, kind in zip(files, ("CERTIFICATE", "PRIVATE KEY"), strict=True):
@@ -234,6 +237,6 @@ def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
 def _absolute(file: str) -> str:
     """Make a path absolute, but keep symbolic links.
 
-    Renewing a certificate changes the target of its link.
+    When a certificate is renewed, the symbolic link to it gets a new target.
     """
     return str(Path(file).absolute())

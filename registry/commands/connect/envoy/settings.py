@@ -10,7 +10,7 @@ from registry.config.settings import Address
 from registry.state.catalog.limits import NAME_PATTERN
 from registry.support.names.remote_names import SUFFIX_PATTERN
 
-# Envoy compares normalized paths, which have no empty segment, "." or "..".
+# Envoy compares normalized paths, in which no segment is empty, "." or "..".
 _PATH = r"(?:/(?!\.\.?(?:[/=]|$))[\w.~:@+,-]+)*/?"
 _ROUTE = re.compile(
     rf"(?P<host>\*?|(?:\*\.)?[\w.-]+)(?P<path>{_PATH})"
@@ -21,7 +21,7 @@ _ROUTE = re.compile(
 
 
 class GatewayRoute(NamedTuple):
-    """One --route. Its paths do not end with a slash."""
+    """One --route. Neither ``path`` nor ``new_path`` ends with a slash."""
 
     host: str
     path: str

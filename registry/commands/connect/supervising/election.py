@@ -2,9 +2,9 @@
 
     follower --granted--> leader --lost--> follower --expiry passed: released--> ...
 
-Even after a loss, the program may go on acting as the leader until the expiry time that
-it last read from its role file. So the election's lock is released only after that
-time, or when all processes of the program are gone.
+Even after losing the lock, the program may go on acting as the leader until the expiry
+time that it last read from its role file. So the election's lock is released only after
+that time, or when all processes of the program are gone.
 """
 
 import asyncio
@@ -76,8 +76,8 @@ class Election:
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            # If the lock is lost, the program counts as stopped by us: our watchdog may
-            # have killed it while this process was suspended.
+            # If the lock is lost, assume that we stopped the program: our watchdog may
+            # have killed the program while this process was suspended.
             if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
                 self.has_stopped_it = True
             campaign.cancel()
@@ -107,7 +107,8 @@ class Election:
             )
             pause_s = RETRY_S
             try:
-                # An instance whose role file cannot be written must not win.
+                # Write the role file first: an instance must not win the election if
+                # that file cannot be written.
                 self._terms.file.write_follower()
                 lock = await contender.acquire()
             except OSError as error:
@@ -135,8 +136,8 @@ class Election:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
         # During a shutdown, let the instance finish its drain, but wait only until the
-        # leadership expires. The program then still has its full time between SIGTERM
-        # and SIGKILL.
+        # leadership expires. Even after this wait, the program has the full time
+        # between SIGTERM and SIGKILL.
         if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())
         if not (is_leaving and self._has_got_sigterm()):
@@ -175,8 +176,8 @@ class Election:
 
     def _step_down(self) -> None:
         if self._is_leader:
-            # If the write fails, the program still stops leading at the expiry time in
-            # the file.
+            # If the write fails, the program still stops leading at the expiry time
+            # that the role file already holds.
             with suppress(OSError):
                 self._terms.file.write_follower()
             self._become(is_leader=False)

@@ -59,7 +59,7 @@ class Forked:
                 os._exit(1)
 
     def kill(self) -> None:
-        """Send SIGKILL, unless the process was reaped and its pid may be reused."""
+        """Send SIGKILL, unless the process was reaped: its pid may have been reused."""
         with suppress(ChildProcessError):
             if not os.waitpid(self._pid, os.WNOHANG)[0]:
                 os.kill(self._pid, signal.SIGKILL)
@@ -74,7 +74,7 @@ def _keep_only(stdin: int, has_stdout: bool, kept: Sequence[int]) -> None:
     """Make all file descriptors that the child does not need point to /dev/null.
 
     We do not close them, because inherited Python objects may close the same numbers
-    later, when those could belong to other files.
+    later. By then, those numbers could belong to other files.
     """
     os.dup2(stdin, 0)
     opened = [int(name) for name in os.listdir("/proc/self/fd")]

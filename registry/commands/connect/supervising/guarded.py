@@ -1,4 +1,4 @@
-"""A program that must not outlive its lock, or this process.
+"""A program that must outlive neither its lock nor this process.
 
     last renewal            two thirds of the TTL    five sixths    the whole TTL
     |-----------------------|-- SIGTERM -------------|-- SIGKILL ---|-- lock is free
@@ -47,16 +47,16 @@ from registry.commands.connect.supervising.watchdog import (
 from registry.commands.failures import CommandFailed
 from registry.support.wording.visible import visible
 
-# The exit code after the loss of a lock. 75 means "the lock is held".
+# The exit code after the loss of a lock. The code 75 already means "the lock is held".
 LOST = 76
 KILL_SHARE = 5 / 6
-# How long we wait for processes to exit after SIGKILL. SIGKILL is sent a sixth of the
-# TTL before the lock expires, and this is a sixth of the longest TTL.
+# How long we wait for processes to exit after SIGKILL. SIGKILL is sent when the lock
+# has a sixth of its TTL left. This constant is a sixth of the longest TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_POLL_S, POLL_S = 0.005, 0.25
 # How often to look for new process groups of the program. Each group needs a
-# ``Tripwire``, which kills it if this process dies.
+# ``Tripwire``, which kills the group if this process dies.
 NEW_GROUPS_S = 0.5
 ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
 _BY_CTRL_C = exit_code(-signal.SIGINT)
@@ -130,7 +130,7 @@ class GuardedProgram(Program):
                 process.communicate(timeout=KILLED_WITHIN_S)
 
     def catch_signals(self) -> None:
-        """Set ``interrupted`` at each signal that would end this process."""
+        """Set ``interrupted`` on any signal that would otherwise end this process."""
         for number in ENDING_SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:
                 self._ending.append(number)
@@ -144,8 +144,8 @@ class GuardedProgram(Program):
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
-        # The program's other process groups can be found only if it has its own
-        # session, which it has only without a terminal.
+        # We can find the program's other process groups only if the program has its own
+        # session. It has its own session only if there is no terminal.
         if self._terminal is None:
             self._wire_groups(FIRST_POLL_S)
         return True
@@ -186,7 +186,7 @@ class GuardedProgram(Program):
         return bool(self._group)
 
     def processes(self) -> list[str]:
-        """List the remaining processes, without arguments, which could hold secrets."""
+        """List the remaining processes. Omit arguments, which may hold secrets."""
         names = names_of(self._group) if self._group else {}
         found = [f"{visible(name)} (pid {pid})" for pid, name in names.items()]
         return found or [f"the process group {self._group}"]
@@ -229,8 +229,8 @@ class GuardedProgram(Program):
         def prepare() -> None:
             # This function runs in the child, so that the watchdog knows the pid before
             # the program starts. Ignore SIGPIPE while writing to the watchdog, which
-            # may just have exited. In the child, Python has restored SIGPIPE's default
-            # action, which would kill the process.
+            # may just have exited. Otherwise SIGPIPE would kill the child, in which
+            # Python has restored the signal's default action.
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -307,7 +307,10 @@ class GuardedProgram(Program):
             self._lend_terminal_later()
 
     def _lend_terminal_later(self) -> None:
-        """Keep trying to lend the terminal, as `fg` does not signal a running job."""
+        """Keep trying to put the program into the terminal's foreground.
+
+        We must poll, because the shell's `fg` sends no signal to a job that is running.
+        """
         if not self.ended.done() and not self.lend_terminal():
             self._loop.call_later(POLL_S, self._lend_terminal_later)
 

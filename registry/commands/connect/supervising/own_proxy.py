@@ -5,9 +5,9 @@ renewal. `run` keeps the listening socket open, so calls queue there while a pro
 restarted. The first proxy is a fork, which saves memory. A restarted proxy is a new
 process, because `run` has threads by then and cannot fork safely.
 
-The proxy's stdin is a socket to `run`, called the *link*. The proxy writes one byte to
-the link when it is listening. When the link closes, each process knows that the other
-has exited.
+The proxy's stdin is a socket to `run` (``link`` in the code). Once the proxy is
+listening, it writes one byte to this socket. When the socket closes, each process knows
+that the other has exited.
 """
 
 import asyncio

@@ -21,7 +21,7 @@ ROLE_FILE_SETTING = "SERVICE_REGISTRY_ROLE_FILE"
 class RoleFile:
     """The role file.
 
-    A write replaces it whole, or raises OSError and changes nothing.
+    A write either replaces the whole file, or raises OSError and changes nothing.
     """
 
     def __init__(self, path: Path, *, is_temporary: bool) -> None:

@@ -26,7 +26,10 @@ class Tripwire:
         self._ends = os.pipe()
 
     def arm(self, group: int) -> None:
-        """Aim the SIGKILL at this group. A forked child may call this, too."""
+        """Make this process group the target of the SIGKILL.
+
+        A forked child may call this method, too.
+        """
         if sys.platform == "linux":
             for end in self._ends:
                 with suppress(OSError):  # The group may have ended.

@@ -33,11 +33,11 @@ def now_s() -> float:
 
 
 def groups_of(pid: int) -> set[int]:
-    """Return the process groups of a program that still have a living process.
+    """Return each of a program's process groups that still has a living process.
 
-    These are the program's own group and, on Linux, the other groups in its session, as
-    `timeout` and some shells create new groups. Zombies do not count as living, because
-    not every PID 1 reaps them.
+    These are the program's own group and, on Linux, the other groups in its session.
+    (`timeout` and some shells create new groups.) Zombies do not count as living,
+    because not every PID 1 reaps them.
     """
     living, dead = set[int](), set[int]()
     for _, _, group, is_alive in _members(pid):
@@ -78,7 +78,7 @@ def _members(pid: int) -> list[tuple[int, str, int, bool]]:
 
 
 def _processes() -> list[int]:
-    """List the pids in /proc, unless it is missing or belongs to another namespace."""
+    """List the pids in /proc, unless /proc is missing or from another namespace."""
     with suppress(OSError):
         if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
             return [int(name) for name in os.listdir("/proc") if name.isdigit()]

@@ -29,7 +29,7 @@ WITH_LINKS = (*COLUMNS, "delay", "failover")
 
 @click.group()
 def sync() -> None:
-    """List pods, containers, files or another datacenter.
+    """Sync from pods, containers, files or another datacenter.
 
     \b
     Examples:
@@ -117,7 +117,8 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     """Release a service's name from its namespace.
 
     The sync NAME reserves the name SERVICE for the Kubernetes namespace that had it
-    first. Without --to, that namespace keeps the name as long as it uses it.
+    first. Without --to, that namespace keeps the name as long as the name is in use
+    there.
 
     \b
     Example:

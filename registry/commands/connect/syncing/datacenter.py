@@ -86,7 +86,8 @@ def datacenter(
     """Link another datacenter: list its services as SERVICE@NAME.
 
     --url, --token-file and --ca-file are for this datacenter, and are never used for
-    the other one. For that, use --from, --from-token-file and --from-ca-file.
+    the other one. For the other datacenter, use --from, --from-token-file and
+    --from-ca-file.
 
     \b
     Example:

@@ -31,7 +31,7 @@ from registry.sync.errors import UnusableSetting
 def docker(
     host: str | None, network: str | None, name: str | None, **options: Any
 ) -> None:
-    """List containers with the label service-registry.name.
+    """Register the containers labelled service-registry.name.
 
     DOCKER_HOST, DOCKER_TLS_VERIFY and DOCKER_CERT_PATH say where the engine is.
 

@@ -26,7 +26,7 @@ from registry.support.names.addresses import is_wildcard
 )
 @sync_options("1h")
 def files(folder: str, name: str | None, host: str, **options: Any) -> None:
-    """List the services that the files in DIR define.
+    """Register the services that the files in DIR define.
 
     A JSON, YAML or TOML file holds the body of POST /register, or a list of such
     bodies. Consul's definitions in JSON or HCL work, too. The sync follows changes of

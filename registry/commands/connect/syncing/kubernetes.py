@@ -66,7 +66,7 @@ def kubernetes(
     api_ca_file: Path | None,
     **options: Any,
 ) -> None:
-    """List the pods of Kubernetes Services.
+    """Register the pods of Kubernetes Services.
 
     A Service takes part if it has the label service-registry/sync=true.
 

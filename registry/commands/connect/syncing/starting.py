@@ -1,4 +1,4 @@
-"""The options that all sources share, and the start of a sync."""
+"""The options common to all kinds of sync, and the code that starts a sync."""
 
 import re
 import sys
@@ -22,7 +22,7 @@ from registry.sync.errors import UnusableSetting
 if TYPE_CHECKING:
     from registry.sync.source import Source
 
-# The shortest --ttl. It leaves time for four heartbeats, and for a standby sync to take
+# The shortest --ttl. It leaves time for four heartbeats, and lets a standby sync take
 # over.
 MIN_TTL_S = 20.0
 _TTL_HELP = "How long the copies stay after this command has exited."

@@ -102,13 +102,13 @@ def histories(state: ClusterState) -> Iterator[Finding]:
 
 
 def _without(conflicts: dict[str, set[str]], gone: list[str]) -> dict[str, set[str]]:
-    """Return the conflicts left if the replicas in ``gone`` lose their data."""
+    """Return the conflicts that would remain if the replicas in ``gone`` were wiped."""
     left = {one: conflicts[one] - {*gone} for one in conflicts if one not in gone}
     return {one: others for one, others in left.items() if others}
 
 
 def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
-    """Return for each replica the peers whose data is of another cluster."""
+    """Map each replica to the peers whose data belongs to another cluster."""
     found: dict[str, set[str]] = {}
     for status, member in state.views:
         if OTHER_CLUSTER in member.trouble_codes:
@@ -138,9 +138,9 @@ def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]
     """Yield each group of replicas that hold the same restored state, unchanged.
 
     ``conflicts`` are the replicas that refuse each other. A replica in Raft term 0 has
-    had no election, so nothing was written since its restore. So it is safe to keep one
-    replica of a group and to wipe the group's other replicas, whatever data the
-    replicas outside the group have.
+    had no election, so nothing was written since its restore. It is therefore safe to
+    keep one replica of a group, and to wipe the group's other replicas. The data of the
+    replicas outside the group does not matter for this.
     """
     same: dict[str, list[str]] = {}
     for status in state.statuses:
@@ -177,10 +177,10 @@ def _is_just_restored(state: ClusterState, node_id: str) -> bool:
 
 
 def _restored_beside(node_id: str, running: list[str]) -> Finding:
-    """Report a restored replica that a running cluster refuses.
+    """Report that a running cluster refuses a restored replica.
 
-    The operator must choose which side to keep, as the running cluster may have started
-    empty.
+    The operator must choose whether to keep the restored replica or the running
+    cluster, because the running cluster may have started empty.
     """
     others = in_words(running)
     text = f"a state was restored on {node_id}, but another cluster runs on {others}"
@@ -189,7 +189,7 @@ def _restored_beside(node_id: str, running: list[str]) -> Finding:
 
 
 def _first_state(status: Cluster) -> str:
-    """Return the checksum of a restored state; empty if writes may have followed."""
+    """Return the checksum of a restored state; empty if it may have changed since."""
     restored = _RESTORED.fullmatch(status.cluster_id)
     return restored[1] if restored and status.term == 0 else ""
 

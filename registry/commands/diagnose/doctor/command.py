@@ -123,7 +123,8 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     - syncs that are stale or gone, and each link to another datacenter
 
     The exit code is 0 if the cluster is well, 1 if something is wrong or could not be
-    checked, and 3 if no replica answers. Services and syncs do not change it.
+    checked, and 3 if no replica answers. Problems of services and syncs do not change
+    the exit code.
 
     \b
     Examples:
@@ -189,8 +190,8 @@ def _lines(
     beyond |= {condition.BACKUPS_STOPPED, condition.BEHIND_SIDECAR}
     beyond |= {clients.REUSED_ADDRESS, *read_replicas.NOTES}
     first, last = list(report.notes()), list(services.notes)
-    # Skip this note if ``services.notes`` already says that the state of the services
-    # is unknown.
+    # Skip the note "outages_unknown" if ``services.notes`` already says that the state
+    # of the services is unknown.
     if report.unknown and services.count is not None:
         last.append(ServiceNote("outages_unknown", report.unknown))
     if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):

@@ -80,7 +80,8 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
         one
         for status in state.statuses
         for one in rules.complaints(status.node_id, status.degraded, status.reasons)
-        # `clusters` reports these cases, as it knows which side is wrong.
+        # `clusters` reports these cases, because it knows which replicas have the wrong
+        # data.
         if not (one.code == OTHER_CLUSTER and (conflicts or status.node_id in users))
     ]
     yield from sorted(found, key=lambda one: list(COMPLAINTS).index(one.code))
@@ -89,10 +90,11 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
 def unreported(state: ClusterState) -> Iterator[Finding]:
     """Report values that are missing from a replica's status.
 
-    A replica omits a value if it is too old or cannot read its disk. If the replicas
-    run different versions, an old replica is skipped here, as the check `versions`
-    gives the advice. A missing inode count is not a finding: version 0.1.0 never
-    reports it, and upgrade scripts require `doctor` to pass before they start.
+    A value is missing if the replica's version is too old, or if the replica cannot
+    read its disk. If the replicas run different versions, an old replica is skipped
+    here, as the check `versions` gives the advice. A missing inode count is not a
+    finding: version 0.1.0 never reports it, and upgrade scripts require `doctor` to
+    pass before they start.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}
@@ -122,7 +124,7 @@ def disks(state: ClusterState) -> Iterator[Finding]:
 
 
 def throttled(state: ClusterState) -> Iterator[Finding]:
-    """Report replicas that their CPU limit often throttles."""
+    """Report replicas that are often throttled by their CPU limit."""
     for status in state.statuses:
         if (limit := status.cpu_limit) and limit.throttled_share >= THROTTLED_SHARE:
             yield finding(
@@ -216,7 +218,8 @@ def versions(state: ClusterState) -> Iterator[Finding]:
     elif len(ids) > 1 or not state.is_complete:
         return  # Do not advise finalizing, as some replicas may have another version.
     elif any(r.status and r.status.schema < understood for r in state.readers):
-        return  # A read replica is still older, which a separate note reports.
+        # A read replica still runs an older version. A separate note reports that.
+        return
     elif state.leader and 0 < written < understood:
         text = "all replicas are upgraded, but new features wait until you finalize"
         yield finding("upgrade_pending", text)

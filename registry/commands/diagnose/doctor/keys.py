@@ -27,7 +27,7 @@ MAX_SHOWN = 5
 
 
 def open_keys(state: ClusterState) -> Iterator[Finding]:
-    """Report the replicas that require no token, if the key-value store has keys."""
+    """If the key-value store has keys, report the replicas that require no token."""
     usage = _usage(state)
     without = [status.node_id for status in state.statuses if status.tokens is False]
     if without and usage is not None and usage.keys:
@@ -101,7 +101,7 @@ def _curl_options(url: str, *, has_tokens: bool) -> str:
 
 
 def _usage(state: ClusterState) -> KeyUsage | None:
-    """Return the key store's usage, from the most up-to-date replica."""
+    """Return the key-value store's usage, from the most up-to-date replica."""
     reporting = [
         status for status in state.all_statuses if status.key_store is not None
     ]

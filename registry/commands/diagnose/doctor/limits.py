@@ -1,4 +1,4 @@
-"""Checks for shared limits that are filling up, and names the cause and the fix."""
+"""Finds shared limits that are nearly reached, and names the cause and the fix."""
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,15 +18,16 @@ from registry.wire.limits import LEAK_SHARE, LimitUse
 
 # These findings are notes. Only a limit that is reached is a problem.
 CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
-# The key store counts as full at this fraction of its limit, as large values are
-# refused before the limit is reached.
+# The key-value store counts as full at this fraction of its limit, because large values
+# are refused before the limit is reached.
 KEYS_FULL_SHARE = 0.99
 CONNECTIONS_LOW = "connections_low"
 
-# For each limit, the prefix of its findings' codes. The default is "limit".
+# Maps each limit to the prefix of the codes of findings about that limit. The default
+# is "limit".
 _CODES = {"keys": "keys", "key_bytes": "keys", "sessions": "keys", "locks": "locks"}
 _IN_BYTES = ("memory", "key_bytes", "registration_bytes")
-# Limits whose name is also a KIND of `registry purge`.
+# The names of these limits are also valid as the KIND of `registry purge`.
 _SETTINGS = ("drains", "expectations", "policies")
 # Limits on replicated state, shared by the cluster. All others are per replica.
 _OF_CLUSTER = {*_CODES, *_IN_BYTES, *_SETTINGS, "registrations", "services", "syncs"}
@@ -75,7 +76,7 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
 
 
 def _older_uses(status: Cluster) -> Iterator[LimitUse]:
-    """Yield the limits that replicas before 0.6.0 report, in `GET /cluster`."""
+    """Yield the usage of limits from the status of a replica older than 0.6.0."""
     if keys := status.key_store:
         yield LimitUse("keys", keys.keys, keys.max_keys)
         yield LimitUse("key_bytes", keys.size_bytes, keys.max_size_bytes)
@@ -115,8 +116,8 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
         text = f"{text}. The largest part goes to {_filler(use)}: {share}"
     elif use.filler_kind:
         text = f"{text}. No name or prefix takes more than {share}"
-    # A replica before 0.6.0 does not say what fills a limit, so a leak cannot be ruled
-    # out.
+    # A replica older than 0.6.0 does not say what uses up a limit, so a leak cannot be
+    # ruled out.
     is_known = use.filler_kind or use.growth_share is not None
     is_grown = use.limit in ("memory", "keys", "key_bytes") and is_known
     return Finding(code, text, ADVICE["limit_outgrown" if is_grown else code])

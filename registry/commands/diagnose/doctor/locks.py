@@ -1,4 +1,4 @@
-"""Checks for the period after a restore in which no lock is granted."""
+"""Reports whether the cluster is still refusing all locks after a restore."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,7 @@ CODES = ("locks_delayed",)
 
 
 def refused_locks(state: ClusterState) -> Iterator[Finding]:
-    """Report that a restore currently keeps all locks from being granted."""
+    """Report if the cluster currently grants no locks because of a restore."""
     reporting = [status for status in state.all_statuses if status.locks is not None]
     newest = max(reporting, key=lambda status: status.index, default=None)
     if newest is None or (usage := newest.locks) is None:

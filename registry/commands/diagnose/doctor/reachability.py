@@ -28,11 +28,11 @@ DUPLICATE = "duplicate_id"
 READER_NOT_ASKED = "read_replica_not_asked"
 NO_ANSWER = reasons.reason(TimeoutError())
 # While a replica reports one of these codes, any disk may hold the only copy of some
-# writes, so the doctor must not advise emptying one.
+# writes, so the doctor must not advise emptying a disk.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
-# The keys are the settings that would give us access to a replica. Each has two texts:
-# what we lack, and the advice.
+# Maps each setting that would give us access to a replica to two texts: what we lack,
+# and the advice.
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
@@ -82,7 +82,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
 
 
 def may_have_leader(state: ClusterState) -> bool:
-    """True if the running replicas that we could not ask could form a majority."""
+    """True if a majority of the replicas is running, but could not be asked."""
     silent = sum(replica.status is None for replica in state.replicas)
     return silent - len(not_running(state)) > len(state.replicas) // 2
 
@@ -181,7 +181,7 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return each peer's answer to whether this replica has connected to it.
+    """Return whether this replica has connected to each peer, as the peers report it.
 
     Only connections since the peer's start count. An older peer does not report this,
     which gives UNSET.
@@ -192,8 +192,8 @@ def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
     """True if this replica's disk may have writes that the others lack.
 
-    That is so if this replica has not connected to any peer since the peers started,
-    because they may have started from outdated disks.
+    We assume so if this replica has not connected to any peer since the peers started.
+    The peers may have started from outdated disks.
     """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
@@ -255,8 +255,8 @@ def non_members(state: ClusterState) -> Iterator[Finding]:
     """Report replicas that run but are not members: not yet added, or removed."""
     members = [one.node_id for one in state.seen_by_leader]
     refused = {one for status in state.statuses for one in status.non_members}
-    # The advice lists the members to keep. Leave out a member that has never connected,
-    # as its id may be mistyped.
+    # The advice lists the members to keep. Leave out any member that has never
+    # connected, because its id may be mistyped.
     known = [one.node_id for one in state.seen_by_leader if one.votes or one.greeted]
     if members and (waiting := sorted(refused - {*members})):
         verb = (
@@ -283,9 +283,10 @@ def _unauthenticated(state: ClusterState) -> set[str]:
 
 
 def is_locked_out(status: Cluster, leader: str | None) -> bool:
-    """True if a refused key or certificate cuts this replica off from the leader.
+    """True if this replica cannot reach the leader due to a Raft key or certificate.
 
-    If no leader is known, the result is True only if that applies to all other members.
+    If no leader is known, the result is True only if a refused Raft key or certificate
+    keeps this replica from reaching every other member.
     """
     others = [one for one in status.members if one.node_id != status.node_id]
     needed = [one for one in others if leader in (None, one.node_id)]
@@ -352,7 +353,7 @@ def duplicates(state: ClusterState) -> Iterator[Finding]:
 
 
 def links(state: ClusterState) -> Iterator[Finding]:
-    """Report connections between replicas that fail although both replicas run."""
+    """Report each pair of running replicas that cannot connect to each other."""
     conflicts = conflicts_of(state)
     running = {status.node_id for status in state.statuses}
     # Skip pairs with a refused certificate, which `certificates` reports. One side of

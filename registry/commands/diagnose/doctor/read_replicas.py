@@ -14,7 +14,8 @@ from registry.wire.advice import ADVICE, finding
 from registry.wire.findings import Finding
 
 NOTES = (*rules.CODES, READER_NOT_ASKED, security.READ_KEY)
-# These checks judge how a replica serves its clients, so they fit read replicas, too.
+# These checks judge how a replica serves its clients, so they also apply to read
+# replicas.
 _AS_FOR_MEMBERS = (
     tokens.lacking_files,
     condition.throttled,
@@ -34,7 +35,7 @@ def none_fed(state: ClusterState) -> Iterator[Finding]:
 
 
 def notes(state: ClusterState) -> Iterator[Finding]:
-    """Report each read replica's findings.
+    """Yield the findings about each read replica.
 
     If a read replica did not respond, use what another replica reports about it.
     """

@@ -127,7 +127,7 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Report snapshot problems that arise if no token has `backup`.
+    """Report problems with snapshots if no token has the permission `backup`.
 
     The snapshots can then expose the secrets of health checks, and they lack the
     key-value store. Unlike the other checks, this one sends its own requests, as each

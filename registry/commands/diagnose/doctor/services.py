@@ -42,7 +42,7 @@ MAX_NAMED = 10
 MAX_LISTED = 100
 MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
-# The sort order of statuses: a higher number is more urgent, as that status is less
+# The urgency of each status, for sorting. A status has a higher number if it is less
 # likely to be intended.
 URGENCY = {Status.UNHEALTHY: 3, Status.STARTING: 2, Status.DRAINING: 1}
 
@@ -158,7 +158,7 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Report healthy services that callers miss because their name is blocked."""
+    """Report healthy services that callers cannot find under a blocked name."""
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"

@@ -11,7 +11,10 @@ from registry.wire.findings import Finding
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:
-    """Report restored tokens, expiring tokens in use, and a nearly full store."""
+    """Report unreviewed restored tokens, used tokens that expire soon, and low space.
+
+    The space is that of the cluster's token store.
+    """
     if (usage := usage_of(state)) is None:
         return
     if usage.needs_review:
@@ -33,7 +36,7 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def lacking_files(state: ClusterState) -> Iterator[Finding]:
-    """Report tokens files that lack an entry or issuer required by stored tokens."""
+    """Report tokens files that lack an entry or issuer which the stored tokens need."""
     usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
     if ids := [
         n for n, one in usages.items() if one.entries and not one.allowed_by_file

@@ -88,7 +88,7 @@ def _folder_of_command() -> Path | None:
 
 
 def shell_word(text: str | Path) -> str:
-    """Quote a text for a shell. A path in the home folder begins with ``~``."""
+    """Quote a text for a shell, and abbreviate the home folder as ``~``."""
     # These errors mean that the path is outside the home folder, or that there is no
     # home folder.
     with suppress(ValueError, RuntimeError):
@@ -97,7 +97,7 @@ def shell_word(text: str | Path) -> str:
 
 
 def shell_lines(line: str, width: int) -> list[str]:
-    """Break a command that is too wide, so that it can still be copied."""
+    """Wrap a long command so that it still works when pasted into a shell."""
     if len(line) <= width:
         return [line]
     lines = [""]

@@ -54,8 +54,8 @@ class DevDirectory:
 
     `--fresh` deletes data. So we accept only a folder that is empty or has our marker
     file, and we remove only the files that we create. A lock keeps a second `registry
-    dev` from using the same data. The demo deletes its catalog, so it has a marker of
-    its own, and refuses the folder of a plain `registry dev`.
+    dev` from using the same data. The demo deletes the catalog in its folder. So the
+    demo has a different marker file, and refuses the folder of a plain `registry dev`.
     """
 
     def __init__(
@@ -172,7 +172,7 @@ class DevReplica:
 
     @property
     def raft_port(self) -> int | None:
-        """The port that its peers connect to. A read replica has none."""
+        """The port to which this replica's peers connect. None for a read replica."""
         return None if self.is_reader else self.http_port + 1
 
     @property
@@ -307,7 +307,7 @@ def child_environment(
     settings = {
         "bind_address": f"{HOST}:{member.http_port}",
         "log_format": "json",
-        # No drain, so that Ctrl-C stops the replica at once.
+        # Skip the draining of connections, so that Ctrl-C stops the replica at once.
         "connection_drain_seconds": "0",
         "cluster.node_id": member.node_id,
         "cluster.peers": ",".join(map("=".join, peers.items())),
@@ -341,8 +341,8 @@ class DevCluster:
         self._directory = directory
         self._command = command or serve_command()
         self._children: dict[str, subprocess.Popen[bytes]] = {}
-        # The pipe by which children notice our exit. They get only ``_watched``, the
-        # read end.
+        # The pipe by which the child processes notice our exit. They get only
+        # ``_watched``, the read end.
         self._watched = self._lifeline = -1
 
     def __enter__(self) -> DevCluster:
@@ -376,7 +376,7 @@ class DevCluster:
         return [member.node_id for member in exited]
 
     def stop(self, *, timeout_s: float = STOP_S) -> None:
-        """Send SIGTERM to all, and after ``timeout_s`` kill the ones that remain."""
+        """Send SIGTERM to all replicas; kill any that outlast ``timeout_s``."""
         for member in self._leader_last():
             child = self._children[member.node_id]
             if child.poll() is None:
@@ -418,7 +418,7 @@ class DevCluster:
         return MemberState(member, child.pid, exit_code, status)
 
     def _leader_last(self) -> list[DevReplica]:
-        """Put the leader last, so that a shutdown causes at most one handover."""
+        """Put the leader last, so that a shutdown changes the leader at most once."""
         running = [m for m in self.members if m.node_id in self._children]
         leaders = {
             member.node_id

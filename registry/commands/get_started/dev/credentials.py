@@ -89,7 +89,7 @@ class Credentials:
         if not token.startswith(TOKEN_PREFIX):
             token, _ = token_file.mint()
             _write_private(self.token_file, f"{token}\n")
-        # Without an entry that has `backup`, no key can be written.
+        # Unless some entry has `backup`, nothing can be written to the key-value store.
         entry = token_file.entry(TOKEN_NAME, {}, admin=True, backup=True)
         digest = token_file.digest_of(token).hex()
         _write_private(self.tokens / f"{TOKEN_NAME}.toml", entry % digest)

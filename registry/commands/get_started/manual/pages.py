@@ -15,9 +15,9 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.get_started.manual.moved import MOVED
 
 CONTENTS = "docs/index.md"
-# A page that holds only links to the pages to which its sections have moved. It must
-# exist as a file, because the alert rules of older releases link to it, and people open
-# those links in a browser.
+# The sections of this manual page have moved, and it only links to their new pages. It
+# must exist as a file, because the alert rules of older releases link to it, and people
+# open those links in a browser.
 REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
 # The page with the upgrade steps of the versions that the changelog no longer lists.

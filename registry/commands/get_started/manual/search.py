@@ -26,8 +26,8 @@ PART_WEIGHTS = {
     "older-versions": 0.5,
     "/reference/": 0.85,
 }
-# In a section of the usual length, this many mentions earn half of a word's score. The
-# ranking function BM25 calls this number k1.
+# If a section of the usual length mentions a word this many times, the section earns
+# half of that word's score. The ranking function BM25 calls this number k1.
 HALF_SCORE_MENTIONS = 1.2
 USUAL_LENGTH_WORDS = 100
 VAGUE_WORD_WEIGHT = 0.3
@@ -117,7 +117,7 @@ def _terms(question: str) -> tuple[dict[str, float], dict[str, float]]:
 
 
 def _synonyms(word: str) -> list[str]:
-    """Return a pattern for each synonym of a word.
+    """Return a regular expression for each synonym of a word.
 
     A short synonym matches only a whole word, so that "go" does not find "gone".
     """

@@ -22,8 +22,8 @@ PAUSE_S = 1.0
 # about files, and the job does not have the replicas' files. Helm's values do not even
 # name all these files, as a webhook such as Vault's may add some.
 FILE_ERRORS = ("hana.password_file (",)
-# The errors to ignore if the replicas get settings from secrets or volumes that this
-# job lacks.
+# The errors that this job ignores if it lacks secrets or volumes from which the
+# replicas get settings.
 MISSING_SOURCE_ERRORS = (*FILE_ERRORS, "HANA_ODATA_URL is given")
 
 
@@ -67,8 +67,9 @@ def harm_of(change: Change, pods: Survey) -> str:
 
     A StatefulSet replaces its pods from the highest number down, and waits for each new
     pod. It does not check whether the pods with lower numbers are ready. So a replica
-    that is down matters only if a ready pod with a higher number will be stopped. This
-    way, an upgrade can still repair a pod that the previous upgrade broke.
+    that is down matters only if a ready pod with a higher number will be stopped.
+    Because of this rule, an upgrade can still repair a pod that the previous upgrade
+    broke.
     """
     if (pods.total or 0) > change.pods and not change.is_count_given:
         return (
@@ -81,8 +82,8 @@ def harm_of(change: Change, pods: Survey) -> str:
         for pod in pods.ready
         if pods.is_replaced or pod.number >= change.pods
     ]
-    # If no pod has a leader, count all ready pods as working: writes fail already, and
-    # the upgrade may be the fix.
+    # If no pod's replica has a leader, count all ready pods as working. Writes are
+    # failing already, and the upgrade may fix that.
     working = [pod for pod in pods.ready if pod.hears_leader] or pods.ready
     up, last = {pod.number for pod in working}, max(stopped, default=0)
     down = [name for n, name in enumerate(change.pod_names[:last]) if n not in up]

@@ -29,8 +29,8 @@ from registry.support.kubernetes.pod import Pod
 from registry.support.kubernetes.secrets import Secrets
 from registry.wire.chart import VARIABLE, Change
 
-# We use a label of our own, because Argo CD would assume that it manages a secret with
-# the label app.kubernetes.io/instance, and would prune it.
+# We use a label of our own. If a secret had the label app.kubernetes.io/instance, Argo
+# CD would assume that it manages the secret, and would prune it.
 LABEL = "service-registry/secret-of"
 
 
@@ -66,8 +66,9 @@ LABEL = "service-registry/secret-of"
     is_flag=True,
     help="Instead, finish an upgrade: leave the clients to the read replicas.",
 )
-# These flags do nothing in this version. An older image rejects them, and so fails. The
-# chart passes them to stop an upgrade that such an image could not carry out safely.
+# These flags do nothing in this version, but an older image rejects them and fails. The
+# chart passes them so that an older image stops an upgrade that it could not carry out
+# safely.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
 @click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(
@@ -78,8 +79,8 @@ def chart_setup(
     """Prepare an install or upgrade of the Helm release NAME.
 
     The chart runs this in a pod. It refuses wrong settings, and an upgrade that would
-    stop a second replica. Then it creates the missing secrets, and adds or removes
-    members. It never changes a secret that exists.
+    stop a replica while another one is down. Then it creates the missing secrets, and
+    adds or removes members. It never changes a secret that exists.
 
     \b
     Example:

@@ -3,11 +3,11 @@
 Helm and Argo CD run post-upgrade hooks only when all pods are ready, and a pod becomes
 ready only as a member. So new members are added before their pods exist. They do not
 count toward the majority until they have caught up. Leaving members are also removed
-before the StatefulSet changes, because it deletes their pods at once, and restarts
-another pod at the same time.
+before the StatefulSet changes, because the StatefulSet deletes their pods immediately,
+while it restarts another pod.
 
 The `registry member` commands run inside a replica's pod, because a cluster without
-tokens accepts a change of its members only from there.
+tokens accepts a change of its members only from a replica's own machine.
 """
 
 import re
@@ -44,10 +44,10 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
         return
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
-    # A removed replica refuses writes, but the Service would still route clients to it.
-    # So delete its pod before removing the member, unless its vote may be needed for a
-    # majority. The StatefulSet creates that pod again, but the new pod will not become
-    # ready.
+    # A removed replica refuses writes, but the Kubernetes Service would still route
+    # clients to it. So delete the replica's pod before removing the replica as a
+    # member, unless its vote may be needed for a majority. The StatefulSet creates that
+    # pod again, but the new pod will not become ready.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])
@@ -57,7 +57,7 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
 
 
 def _cluster(change: Change, found: Survey, pods: Pods) -> Cluster | None:
-    """Return the cluster's status from a pod that will stay; None if none runs."""
+    """Get the cluster's status from a pod that the change keeps; None if none runs."""
     hearing = {f"{change.name}-{pod.number}" for pod in found.ready if pod.hears_leader}
     reason = "no replica has caught up"
     for name in sorted(change.pod_names, key=lambda name: name not in hearing):

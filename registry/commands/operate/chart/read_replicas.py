@@ -25,7 +25,7 @@ READY_WITHIN_S = 240.0
 
 
 def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
-    """Refuse to replace the members' pods while they alone serve the clients.
+    """Refuse to replace the members' pods while only members serve the clients.
 
     A member's new pod lacks the label SERVES. So if the read replicas failed to start,
     no pod would serve the clients.
@@ -46,16 +46,17 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 def let_members_serve(change: Change, own: Pod) -> None:
     """Give the members the label SERVES, so that they serve clients.
 
-    This is skipped if read replicas serve both now and after the change. The label is
-    also needed if the change removes the read replicas: a `helm rollback` would make
-    the Services select that label again, and would run no job that could add it.
+    This is skipped if read replicas serve both now and after the change. So the label
+    is also added if the change removes the read replicas. It is needed then because a
+    `helm rollback` would make the Services select that label again, and would run no
+    job that could add it.
     """
     if not (change.read_replicas and _available(change, own)):
         _label(change, own, "true")
 
 
 def hand_over(change: Change, own: Pod) -> None:
-    """Take the members out of the Services, once the read replicas can do the work."""
+    """Remove the members from the Kubernetes Services once read replicas are ready."""
     if not _is_labelled(change, own):
         return
     ends_s = time.monotonic() + READY_WITHIN_S

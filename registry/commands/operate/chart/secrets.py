@@ -26,8 +26,8 @@ def ensure(
 def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
     """Return the files of a secret: a new token, and its entry for the tokens file."""
     token, digest = token_file.mint()
-    # Always grant `backup`. A token with `discover = ["*"]` may save snapshots only as
-    # long as no entry has `backup`, so we cannot rely on that.
+    # Always grant `backup`, rather than rely on `discover = ["*"]`. That permission
+    # allows saving snapshots only as long as no entry has `backup`.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
 

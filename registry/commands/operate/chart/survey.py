@@ -44,7 +44,7 @@ class Survey(NamedTuple):
         """True if the change replaces the ready pods.
 
         The result is False if a pod already has the change's revision. In that case,
-        the change is a rollback, or its rollout has already begun.
+        the change is a rollback, or the rollout of the change has already begun.
         """
         return bool(self.ready) and not any(pod.has_revision for pod in self.ready)
 
@@ -62,7 +62,7 @@ def survey(change: Change) -> Survey:
 
 
 def _probe(change: Change, address: str) -> ReadyPod | None:
-    """Probe one pod by https and http, as this upgrade may turn TLS on or off."""
+    """Probe a pod by both https and http: this upgrade may turn TLS on or off."""
     tls = client_tls.as_operator(client_tls.unverified())
     for connection in (
         http.client.HTTPSConnection(address, PORT, timeout=EACH_TIMEOUT_S, context=tls),

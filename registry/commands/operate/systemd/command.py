@@ -100,8 +100,8 @@ def backup(url: str | None, token_file: Path | None, ca_file: Path | None) -> No
 
     The command needs root. The newest 48 snapshots stay in
     /var/backups/service-registry. The timer is enabled only if the first snapshot was
-    saved. It uses its own copies of --token-file and --ca-file; the variables of your
-    shell do not count.
+    saved. The hourly job uses its own copies of --token-file and --ca-file; the
+    variables of your shell do not count.
 
     A later run renews the units, and changes only the settings that you give. See
     docs/operations/backups.md#every-hour.

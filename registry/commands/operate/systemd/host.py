@@ -50,8 +50,8 @@ class Call(NamedTuple):
 def run_process(call: Call) -> tuple[int, str]:
     """Return the exit code and all output. Raises CommandFailed at the deadline.
 
-    Like a unit, the program gets neither the caller's variables nor the caller's
-    folder. Otherwise a check could pass here with a token that the unit lacks.
+    Like a unit, the program inherits neither our environment variables nor our working
+    directory. Otherwise a check could pass here with a token that the unit lacks.
     """
     try:
         done = subprocess.run(
@@ -164,7 +164,7 @@ class Host:
         return CommandFailed("\n  ".join((f"{problem}. Its log ends with:", *lines)))
 
     def packaged(self, name: str) -> bytes:
-        """Return a unit or the wrapper, with the path of this environment's program."""
+        """Return a unit file or the wrapper script, with our program's path in it."""
         text = (FILES / name).read_text().replace(PROGRAM_IN_FILES, str(self.program))
         # Drop the Documentation= lines: they point into a checkout, which may not be
         # here.

@@ -56,7 +56,8 @@ def install(
         credential.install()
     write_settings(file, text)
     host.install_units(SERVICE, TIMER)
-    # The service has fewer permissions than this command, so test it, too.
+    # The systemd service has fewer permissions than this command, so test the service,
+    # too.
     if host.runner(Call(("systemctl", "start", SERVICE), deadline_s=SAVE_S))[0] != 0:
         raise host.failure_of(SERVICE, f"{SERVICE} fails, so no timer was enabled")
     host.run("systemctl", "enable", "--now", TIMER)

@@ -1,4 +1,4 @@
-"""Installs a replica: runs all checks, writes the files, and then starts it."""
+"""Installs a replica: runs all checks, writes the files, and starts the replica."""
 
 import re
 from collections.abc import Mapping
@@ -35,8 +35,8 @@ NODE_ID, PEERS = "SERVICE_REGISTRY_NODE_ID", "SERVICE_REGISTRY_PEERS"
 READ_REPLICA = "SERVICE_REGISTRY_READ_REPLICA"
 START_S = 60
 # How long a replica must stay up to count as started. A replica sends its first status
-# to systemd before it reads its disk, which may still fail. Its second status comes 5 s
-# later.
+# to systemd before it reads its disk, and that read may still fail. The replica's
+# second status comes 5 s later.
 STEADY_S = 6
 POLLS_PER_S = 2
 # Each row describes one credential file: its setting, its name in the --credentials
@@ -76,9 +76,9 @@ def install(
         raise CommandFailed(f"the service could not use its credentials: {why}")
     text = environment_file.updated(text, {**changes, **targets_of(credentials)})
     trial = of_unit | environment_file.parse(text) | sources_of(credentials)
-    # Check as root if there are new credentials or no data directory yet, as only root
-    # can read those credentials or create that directory. Otherwise check as the
-    # service's user.
+    # Check the settings as root if there are new credentials, or no data directory yet.
+    # Only root can read those credentials or create that directory. Otherwise check the
+    # settings as the service's user.
     _check_settings(host, trial, account if data.exists() and not credentials else None)
     if folder is not None:
         _check_advertised_name(load(trial, directory=host.root).config)
@@ -155,7 +155,7 @@ def _check_same_replica(former: Mapping[str, str], node_id: str) -> None:
 
 
 def _check_same_cluster(former: Config, new: Config, file: Path) -> None:
-    """Refuse options that would disconnect a replica with data from its cluster."""
+    """If the replica has data, refuse options that separate it from its cluster."""
     if not any(Path(former.cluster.data_dir).glob("wal-*")):
         return
     if dropped := sorted(former.cluster.peers.keys() - new.cluster.peers.keys()):
@@ -212,7 +212,7 @@ def _check_advertised_name(config: Config) -> None:
 
 
 def start(host: Host, *, is_wanted: bool) -> None:
-    """Start the replica unless it runs, and wait until it reports its state."""
+    """Start the replica if it is not running, and wait until it reports its state."""
     state = _state(host)
     # A replica that fails at each start is briefly "active" each time, but has no
     # status.
@@ -236,7 +236,7 @@ def _steady_status(host: Host) -> str:
         good_polls = good_polls + 1 if state.is_active and state.status else 0
         if good_polls > STEADY_S * POLLS_PER_S:
             return state.status
-        # Allow one restart: the process that exits first may be one that still had the
+        # Allow one restart, because the first process that exits may still have had the
         # old settings.
         if state.restarts >= before + 2:
             problem = "the replica is installed, but fails; systemd keeps trying"

@@ -37,7 +37,7 @@ def ask_tokens(
 
 
 def all_tokens(url: str, name: str | None) -> TokenList:
-    """Return all pages of the list as one."""
+    """Return the whole list of tokens, which may take several requests."""
     found = ask_tokens(url, "GET", name=name, limit=PAGE).read(TokenList)
     for _ in range(MAX_PAGES):
         if found.next is None:

@@ -103,8 +103,8 @@ def _or_in_file[F: Callable[..., object]](
 def token() -> None:
     """Manage tokens and their permissions, in the cluster or in a file.
 
-    The file turns tokens on, and needs an administrator and an entry for backups. An
-    administrator can keep all other tokens in the cluster.
+    The tokens file turns authentication on. It needs an entry for an administrator, and
+    one for backups. An administrator can keep all other tokens in the cluster.
 
     \b
     Examples:
@@ -137,9 +137,9 @@ def create(url: str, output: str, **given: Any) -> None:
     The token is printed on stdout. Only its digest is stored. In the cluster, it works
     at once at every replica.
 
-    A file takes only --name and permissions. Give the same file to every replica; they
-    read it again when it changes. If TOKENS_FILE is a folder, the entry goes into its
-    tokens.toml.
+    With TOKENS_FILE, you can give only --name and permissions. Give the same file to
+    every replica; they read it again when it changes. If TOKENS_FILE is a folder, the
+    entry goes into its tokens.toml.
 
     \b
     Examples:
@@ -207,9 +207,9 @@ def list_tokens(url: str, output: str, name: str | None) -> None:
 def remove(url: str, output: str, name: str, **given: Any) -> None:
     """Remove a token from the cluster, or from TOKENS_FILE.
 
-    The exit code is 1 if a replica may still admit the cluster's token. Repeat the
-    command to check again. A file's token is refused as soon as every replica has the
-    new file, unless the cluster has imported it.
+    For a token in the cluster, the exit code is 1 if a replica may still admit the
+    token. Repeat the command to check again. A token in a file is refused as soon as
+    every replica has the new file, unless the token was imported into the cluster.
 
     \b
     Examples:
@@ -323,7 +323,8 @@ def review(url: str, output: str) -> None:
 def _refuse_empty() -> None:
     """Reject empty option values, which usually come from an unset variable.
 
-    An empty --id would mean all entries, and an empty permission would stay unchanged.
+    An empty --id would mean all entries, and an empty value for a permission would
+    leave that permission unchanged.
     """
     context = click.get_current_context()
     for option in context.command.params:

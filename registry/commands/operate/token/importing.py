@@ -37,9 +37,10 @@ _FATES = {
 def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) -> None:
     """Copy the entries of TOKENS_FILE into the cluster.
 
-    Clients keep their secrets, and the file is not changed. Entries with admin or
-    backup are copied only by --name: the file must keep one entry of each kind, and a
-    copy in the cluster would stay valid after you replace the entry in the file.
+    Clients keep their secrets, and the file is not changed. An entry with the
+    permission admin or backup is copied only if --name names it. The file must keep one
+    entry with each of these permissions, and a copy in the cluster would stay valid
+    after you replace the entry in the file.
 
     \b
     Example:
@@ -76,7 +77,7 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
 def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
     """Split the entries into requests.
 
-    Entries with one name stay together, in order.
+    Entries with the same name stay together, in order.
     """
     by_name: dict[str, list[TokenEntry]] = {}
     for entry in entries:

@@ -26,7 +26,8 @@ NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/operations/backups.md#the-token-for-backups"
 )
-# Matches the start of the file parser's error messages about a new entry.
+# Matches the start of an error message that the tokens file's parser gives for a new
+# entry.
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
@@ -141,7 +142,7 @@ def list_tokens(tokens_file: Path) -> None:
         known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     # Scripts parse the columns above. So add a column for another permission only if
-    # the file uses that permission.
+    # the tokens file uses that permission.
     further = [*PER_KEY] if _is_given(found, Permission.READ_KEYS) else []
     further += [
         permission

@@ -1,4 +1,4 @@
-"""The options for a token's permissions, in a file and in the cluster."""
+"""The options that set a token's permissions, in a tokens file or in the cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -12,7 +12,7 @@ from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Permission
 from registry.support.names.prefix_patterns import prefix_of
 from registry.support.parsing.text_files import toml_texts
 
-# Maps the field of each option to the value that removes that permission.
+# Maps each option's field name to the value that removes the option's permission.
 CLEARED: dict[str, object] = {
     **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
     Permission.BACKUP: False,

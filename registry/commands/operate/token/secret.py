@@ -33,12 +33,12 @@ def print_secret(text: str, remedy: str) -> None:
 
 
 def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
-    """Add a hint to each failure that says whether the new secret was printed.
+    """Make each error of the command say whether the new secret was printed.
 
     The user may have redirected stdout to the token's file, which empties that file.
     Even so, we never print a secret that the cluster has not confirmed. An empty file
     is the smaller harm: a running client keeps its old token while the file is empty,
-    but would switch to an invalid token that it finds there.
+    but it would switch to an invalid token if the file contained one.
     """
 
     @wraps(command)

@@ -53,7 +53,10 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
 
 
 def _last_use(one: Token, since: str | None) -> str:
-    """Format a token's last use. ``since`` is when complete records of uses began."""
+    """Format a token's last use.
+
+    The records of token use are complete from the time ``since`` on.
+    """
     if used := one.last_used_at:
         return f"{used[:13]}h" if since and used >= since else f"{_day(used)} or later"
     if since is None:

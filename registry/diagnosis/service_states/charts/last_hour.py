@@ -1,9 +1,8 @@
 """The instances and calls of each version, minute by minute for the last hour.
 
-Each replica keeps this in memory, so it knows nothing of the time before its start. For
-the time after their start, all replicas show the same charts: calls and chart marks use
-the log's timestamps, and all replicas sample the instances at the same wall-clock
-times.
+Each replica keeps this in memory, so it knows nothing of the time before its start.
+Otherwise all replicas show the same charts: calls and chart marks use the log's
+timestamps, and all replicas sample the instances at the same wall-clock times.
 
 When a service is evicted to save memory, its charts have no data for the time before
 the eviction.
@@ -41,12 +40,13 @@ from registry.wire.times import time_of
 from registry.wire.traffic import TotalHistory, TrafficHistory, VersionSeries
 
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
-# The most versions kept for one service, and in total. A canary is always kept.
+# The maximum number of versions to keep for one service, and for all services together.
+# A canary is always kept.
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
 # Approximate memory use of a version that has calls.
 VERSION_BYTES = 2_050
-# The most NoteVersions commands that wait to be added to the charts. Beyond that, the
-# oldest is dropped, which happens only while the log is replayed.
+# At most this many NoteVersions commands wait to be added to the charts. Beyond that,
+# the oldest command is dropped. This happens only while the log is replayed.
 MAX_WAITING = 200
 # The rate of the current minute is averaged over at least this time.
 MIN_WINDOW_MS = 10_000
@@ -97,12 +97,13 @@ class LastHour(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Discard the history, as a snapshot skips the calls and changes before it."""
+        """Discard the history, because loading a snapshot skips calls and changes."""
         self._known_ms = self._clock.wall_ms()
         self._services: dict[str, dict[str, _Version]] = {}
         self._kept = 0
-        # After an eviction, a newly added service may be one that was evicted. So its
-        # metrics count as unknown up to the minute in which it was added.
+        # Once any service has been evicted, a newly added service may be an evicted one
+        # that has returned. So a new service's metrics count as unknown up to the
+        # minute in which it was added.
         self._has_evicted = False
         self._unknown_until: dict[str, int] = {}
         # The minute in which the instances were first counted; None before that.
@@ -133,7 +134,7 @@ class LastHour(Listener):
         self._has_evicted = True
 
     async def run(self) -> None:
-        """Add calls and count instances until cancelled."""
+        """Keep recording calls and counting instances, until cancelled."""
         while True:
             now_ms = self._clock.wall_ms()
             at_ms = now_ms - now_ms % LOOK_EACH_MS + LOOK_EACH_MS
@@ -200,7 +201,8 @@ class LastHour(Listener):
         self._kept += 1
         if self._has_evicted and name not in self._services:
             self._unknown_until[name] = self._clock.wall_ms() // MINUTE_MS
-            # The service may have been evicted earlier, so count its instances again.
+            # The service may have been evicted from the charts earlier, so count its
+            # instances again.
             self._changed.add(name)
         found = self._services.setdefault(name, versions)[version] = _Version()
         return found
@@ -217,8 +219,8 @@ class LastHour(Listener):
         if service is None or is_remote(name):
             return found
         # An instance's registration time is reset when it registers again, even with
-        # the same version. So for a service that is new to the charts, ``began_ms`` is
-        # used instead.
+        # the same version. So if a service is new to the charts, its versions are dated
+        # by ``began_ms`` instead of the registration time.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
         panics = self._catalog.is_panic(name)
         async for part in self._lane.slices(list(service.shown.values())):
@@ -367,8 +369,9 @@ class LastHour(Listener):
     ) -> float:
         """Return a minute's calls per second.
 
-        Until all of the minute's counts have arrived, estimate the rate from
-        ``rounds``, the counts that the replicas have written most recently.
+        If some of the minute's call counts have not arrived yet, estimate the rate from
+        ``rounds``. These are the call counts that the replicas have written most
+        recently.
         """
         begin_ms = max(minute * MINUTE_MS, self._known_ms)
         end_ms = (minute + 1) * MINUTE_MS

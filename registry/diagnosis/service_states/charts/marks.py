@@ -21,7 +21,8 @@ from registry.wire.states import HealthState, ProblemCode
 from registry.wire.times import time_of
 from registry.wire.traffic import ChartMark
 
-# The most outages kept for one service, and the most services with kept outages.
+# At most MAX_OUTAGES outages are kept for each service, and outages are kept for at
+# most MAX_SERVICES services.
 MAX_OUTAGES, MAX_SERVICES = 30, 20_000
 
 _OUTAGE_TEXTS = {
@@ -78,9 +79,9 @@ class _Outage(Struct, gc=False):
 class PastOutages(Listener):
     """Remembers past outages, because the catalog stores only the current ones.
 
-    An outage that the catalog stores is recorded when its log entry is applied, so even
-    a short one is kept. Other outages show only in a service's verdict, and ``judge``
-    finds them.
+    If the catalog stores an outage, we record the outage when its log entry is applied.
+    So even a short outage is kept. Other outages show only in a service's verdict, and
+    ``judge`` finds them.
     """
 
     def __init__(self, catalog: Catalog, versions: Versions) -> None:
@@ -111,7 +112,7 @@ class PastOutages(Listener):
                     self._end(name, self._changed_ms(name))
 
     def _is_stored(self, name: str) -> bool:
-        """True if the stored outage shows the service as down, without a verdict."""
+        """True if the stored outage alone shows that the service is down."""
         catalog = self._catalog
         is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
         return is_down and catalog.failovers.get(name) is None

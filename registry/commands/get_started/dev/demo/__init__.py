@@ -1,4 +1,4 @@
-"""`registry dev --demo`: a small shop of real processes, to break with keys.
+"""`registry dev --demo`: a small shop of real processes, which key presses break.
 
     registry dev --+-- three replicas
                    +-- launcher --+-- each instance of the shop

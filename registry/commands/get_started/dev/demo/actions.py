@@ -241,7 +241,7 @@ class Demo:
     def _when_back(self, event: str) -> Message:
         """Return the message to show after everything has been started again.
 
-        It says so if recent failures still count against a service.
+        If recent failures still count against a service, the message says so.
         """
         troubled = [
             name
@@ -278,7 +278,7 @@ class Demo:
         return is_new and bad in self._running()
 
     def _is_whole(self) -> bool:
-        """True if all instances run and are listed, and the election has a winner."""
+        """True if all instances are up and listed, and the election has a winner."""
         wanted = Counter(one.service for one in self._instances)
         return (
             all(map(self._is_running, self._instances))

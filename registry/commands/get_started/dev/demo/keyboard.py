@@ -32,7 +32,7 @@ class Keyboard:
                 termios.tcflush(self._descriptor, termios.TCIFLUSH)
 
     def read(self, timeout_s: float) -> str:
-        """Return the known keys that are pressed within the timeout, if any."""
+        """Return the demo's keyboard shortcuts that are pressed within the timeout."""
         if self._has_ended or self._is_in_background():
             time.sleep(timeout_s)
             return ""

@@ -1,4 +1,4 @@
-"""The main loop of the demo: poll the cluster, act, draw, and wait for a key."""
+"""The main loop of the demo: poll the cluster, act, draw, and await a key press."""
 
 import threading
 import time

@@ -22,8 +22,8 @@ ANSWER_TIMEOUT_S = 60.0
 class Order(msgspec.Struct, frozen=True):
     """A request to the launcher.
 
-    ``start`` are programs to start. ``stop`` and ``kill`` name the programs that get
-    SIGTERM and SIGKILL.
+    ``start`` lists the programs to start. ``stop`` and ``kill`` name the programs that
+    get SIGTERM and SIGKILL.
     """
 
     start: tuple[Program, ...] = ()
@@ -34,7 +34,7 @@ class Order(msgspec.Struct, frozen=True):
 
 
 class Running(msgspec.Struct, frozen=True):
-    """The launcher's reply: the programs' pids by name, and the customers' totals."""
+    """The launcher's reply: the pids by program, and the customers' request counts."""
 
     pids: dict[str, int] = {}
     succeeded: int = 0
@@ -68,7 +68,7 @@ class Processes:
 
     def __exit__(self, *_exc: object) -> None:
         try:
-            # ``communicate`` closes the launcher's stdin, which makes it kill its
+            # ``communicate`` closes the launcher's stdin. The launcher then kills its
             # programs.
             with suppress(subprocess.TimeoutExpired):
                 self._launcher.communicate(timeout=STOP_S)

@@ -32,7 +32,7 @@ from registry.commands.printing.output import plain
 TITLE = "service-registry, a demo shop on three replicas   "
 RECENT_S = 5
 MEANINGS = {key: one.meaning for key, one in KEYS.items()} | {QUIT: "quit"}
-# The keys of the on-screen legend, one string for each column.
+# The keyboard keys in the on-screen legend. Each string is one column.
 KEY_COLUMNS = ("ihs", "le", "br")
 
 
